@@ -82,7 +82,11 @@ async fn continue_writing<C: RaftTypeConfig>(dir: &Path, before: &Value) -> Valu
 #[tokio::test]
 async fn one_directory_serves_both() {
     let dir = tempfile::tempdir().unwrap();
-    let log = seawall_openraft::Log::open_async(dir.path()).await.unwrap();
+    let log = seawall_openraft::LogOptions::new()
+        .durable_state_machines(true)
+        .open_async(dir.path())
+        .await
+        .unwrap();
     let mut store = log.group::<Before>(7).await.unwrap();
     store.save_vote(&Vote::new_committed(3, 1)).await.unwrap();
     store.blocking_append(entries()).await.unwrap();

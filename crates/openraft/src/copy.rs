@@ -43,7 +43,7 @@ impl Log {
         let vote = read_vote::<C, S>(from).await.map_err(|e| failed(id, e))?;
         let committed = from.read_committed().await.map_err(|e| failed(id, e))?;
         if let Some(purged) = &purged {
-            store.remove_upto(purged).await?;
+            store.force_purge(purged).await?;
         }
         let mut reader = from.get_log_reader().await;
         let mut first = next_index::<C>(purged.as_ref());

@@ -20,14 +20,13 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     /// Wraps an in-memory state machine so that its snapshots are stored in this log. Pass the
     /// result to `Raft::new` together with this store.
     ///
-    /// openraft purges the entries that a snapshot covers, by default after 5,000 writes. If that
-    /// snapshot exists only in memory, the node can never start again. This call installs the
-    /// stored snapshot into `machine`, and the wrapper makes each new snapshot durable before
-    /// openraft learns of it.
+    /// This call installs the stored snapshot into `machine`, and the wrapper makes each new
+    /// snapshot durable before openraft learns of it.
     ///
-    /// From now on this store's `purge` waits until a stored snapshot covers the entries.
-    /// openraft's test suite purges without snapshots, so run it without the wrapper. The snapshot
-    /// occupies the group id that differs from this one in its highest bit.
+    /// From now on this store [purges](GroupStore#purging) the entries that the stored snapshot
+    /// covers. openraft's test suite purges without snapshots, so run it without the wrapper, and
+    /// with [`LogOptions::durable_state_machines`](crate::LogOptions::durable_state_machines). The
+    /// snapshot occupies the group id that differs from this one in its highest bit.
     ///
     /// The snapshot data must be `Vec<u8>`, `Cursor<Vec<u8>>`, or your own type with
     /// `SnapshotBytes`. Each snapshot is written whole, and loaded whole into memory. It has the

@@ -13,6 +13,10 @@ use seawall::groups;
 /// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
+/// The two ways to let a group purge its entries.
+pub(crate) const ALLOW_PURGES: &str = "wrap an in-memory state machine with `GroupStore::durable_snapshots`, \
+    or set `LogOptions::durable_state_machines(true)` if the state machine stores its state or its snapshots itself";
+
 /// Errors of a log of openraft groups.
 ///
 /// The storage traits wrap them in an [`io::Error`], whose `get_ref` returns this type. openraft
@@ -156,6 +160,18 @@ pub enum Error {
         group: u64,
         /// The file that the repair has left.
         mark: PathBuf,
+    },
+
+    /// The state machine is ahead of the log, as after a leader's snapshot, and may be only in
+    /// memory. A log that continued from there could not rebuild it at the next start.
+    #[error(
+        "group {group} cannot skip to entry {index}, because its state may be only in memory: {ALLOW_PURGES}"
+    )]
+    NotDurable {
+        /// The group.
+        group: u64,
+        /// The last entry that the state machine or its snapshot covers.
+        index: u64,
     },
 
     /// A state machine's snapshot cannot be saved or restored.

@@ -27,6 +27,7 @@ pub struct LogOptions {
 pub(crate) struct StoreOptions {
     /// Maximum bytes of entries read at once.
     pub(crate) read_bytes: u64,
+    pub(crate) durable_state_machines: bool,
 }
 
 impl Default for LogOptions {
@@ -35,7 +36,7 @@ impl Default for LogOptions {
             node_id: None,
             wal: Options::new(),
             groups: GroupOptions::new().purge_in_background(PURGE),
-            stores: StoreOptions { read_bytes: READ },
+            stores: StoreOptions { read_bytes: READ, durable_state_machines: false },
         }
     }
 }
@@ -79,6 +80,17 @@ impl LogOptions {
     #[must_use]
     pub fn max_read_size(mut self, bytes: u64) -> Self {
         self.stores.read_bytes = bytes;
+        self
+    }
+
+    /// Declares that each state machine restarts from its own storage, with at least the state of
+    /// its last snapshot (`false` by default). The stores then purge whatever openraft asks them to.
+    ///
+    /// An in-memory state machine needs `GroupStore::durable_snapshots` instead. With neither, a
+    /// store [keeps its entries](crate::GroupStore#purging).
+    #[must_use]
+    pub fn durable_state_machines(mut self, yes: bool) -> Self {
+        self.stores.durable_state_machines = yes;
         self
     }
 

@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec::{Codec, MessagePack};
-use crate::error::{Error, Result};
+use crate::error::{ALLOW_PURGES, Error, Result};
 use crate::log::{Log, WriterLease};
 use crate::options::StoreOptions;
 use crate::purge_gate::PurgeGate;
@@ -81,6 +81,16 @@ impl Log {
 ///
 /// A clone is another handle on the same store; writes through clones are serialized. The group
 /// stays in use until the last clone is dropped.
+///
+/// # Purging
+///
+/// A member can restart only if durable state covers the entries that it has purged.
+///
+/// | the state machine | `purge` |
+/// |---|---|
+/// | is wrapped with `durable_snapshots` | waits until the stored snapshot covers the entries |
+/// | is [declared durable](crate::LogOptions::durable_state_machines), or has started on a log that was already purged | removes the entries |
+/// | any other | keeps the entries and logs a warning; fails with [`Error::NotDurable`] if the log lacks them |
 pub struct GroupStore<C: RaftTypeConfig, K: Codec = MessagePack> {
     reader: GroupReader<C, K>,
     writer: Arc<Writer>,
@@ -373,17 +383,45 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         self.reader.raw.truncate(index).await
     }
 
-    /// Removes the entries up to and including the one with log id `id`.
+    /// openraft's purge: removes the entries up to and including `id`, if durable state covers them.
     pub(crate) async fn remove_upto(&self, id: &LogIdOf<C>) -> Result<()> {
         let gate = self.writer.purge_gate.lock().clone();
+        let group = self.reader.raw.id();
         let index = position::<C>(id).index;
-        if let Some(gate) = gate
-            && !gate.wait(index).await
-        {
-            let why =
-                format!("the entries up to {index} were not purged, because no saved snapshot covers them");
-            return Err(Error::Snapshot { group: self.reader.raw.id(), why });
+        if let Some(gate) = gate {
+            if !gate.wait(index).await {
+                let why = format!(
+                    "the entries up to {index} were not purged, because no saved snapshot covers them"
+                );
+                return Err(Error::Snapshot { group, why });
+            }
+        } else if !self.reader.options.durable_state_machines {
+            tracing::warn!(
+                target: "seawall::openraft",
+                "group {group} has no durable state declared, so its log may grow without limit, and a \
+                 member may be unable to install a snapshot: {ALLOW_PURGES}"
+            );
+            // Only a durable state machine can have started on a log that was already purged.
+            if self.reader.raw.saved(PURGED)?.is_none() {
+                return self.check_can_replay_upto(id).await;
+            }
         }
+        self.force_purge(id).await
+    }
+
+    /// Fails unless the log has the entry `id`. If it has, a purge can be skipped: openraft appends
+    /// after that entry, and the next start replays the log from its beginning.
+    async fn check_can_replay_upto(&self, id: &LogIdOf<C>) -> Result<()> {
+        let index = position::<C>(id).index;
+        let stored = self.reader.read(index..index.saturating_add(1), u64::MAX).await?;
+        if stored.first().map(log_id::<C>).as_ref() != Some(id) {
+            return Err(Error::NotDurable { group: self.reader.raw.id(), index });
+        }
+        Ok(())
+    }
+
+    /// Removes the entries up to and including `id`, whatever covers them.
+    pub(crate) async fn force_purge(&self, id: &LogIdOf<C>) -> Result<()> {
         let _writing = self.writer.lock.lock().await;
         self.reader.raw.purge(&self.encode_log_id(id)?).await
     }

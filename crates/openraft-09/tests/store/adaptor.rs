@@ -13,7 +13,7 @@ use openraft::testing::{StoreBuilder, Suite};
 use openraft::{
     BasicNode, Entry, LogId, OptionalSend, RaftLogReader, SnapshotMeta, StorageError, StoredMembership, Vote,
 };
-use seawall_openraft::{Adaptor, GroupReader, GroupStore, Log};
+use seawall_openraft::{Adaptor, GroupReader, GroupStore, Log, LogOptions};
 
 use crate::support::version::id;
 use crate::support::{Machine, Nodes};
@@ -127,7 +127,11 @@ impl StoreBuilder<Nodes, Half, Half, ()> for Builder {
 #[test]
 fn adapted_raft_storage_passes_the_suite() {
     let dir = tempfile::tempdir().unwrap();
-    Suite::test_all(Builder(Log::open(dir.path()).unwrap(), AtomicU64::new(1))).unwrap();
+    Suite::test_all(Builder(
+        LogOptions::new().durable_state_machines(true).open(dir.path()).unwrap(),
+        AtomicU64::new(1),
+    ))
+    .unwrap();
 }
 
 /// A snapshot replaced the log, and the power failed before the old entries were removed.
@@ -135,7 +139,7 @@ fn adapted_raft_storage_passes_the_suite() {
 #[tokio::test]
 async fn copy_ignores_entries_before_the_purge_point() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new().durable_state_machines(true).open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.save_vote(&Vote::new_committed(2, 1)).await.unwrap();
     store.purge(id(2, 1, 50)).await.unwrap();
@@ -146,5 +150,5 @@ async fn copy_ignores_entries_before_the_purge_point() {
     let mut copy = log.migrate_group::<Nodes, _>(2, &mut old, old_dir.path()).await.unwrap();
     let state = copy.get_log_state().await.unwrap();
     assert_eq!([state.last_purged_log_id, state.last_log_id], [Some(id(2, 1, 50)); 2]);
-    assert_eq!(copy.read_vote().await.unwrap(), Some(Vote::new_committed(2, 1)));
+    assert_eq!(copy.read_vote().await.unwrap(), Some(Vote::new(2, 1)));
 }

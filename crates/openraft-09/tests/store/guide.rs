@@ -40,11 +40,9 @@ async fn the_service_restarts_after_a_purge() {
     assert_eq!(restart_after_a_purge(true).await.unwrap(), 5101);
 }
 
-/// Negative control: the reason for `durable_snapshots`.
 #[tokio::test]
-async fn without_durable_snapshots_it_never_starts_again() {
-    let refused = restart_after_a_purge(false).await.unwrap_err();
-    assert!(refused.to_string().contains("Failed to get log entries"), "{refused}");
+async fn without_durable_snapshots_it_restarts_from_the_whole_log() {
+    assert_eq!(restart_after_a_purge(false).await.unwrap(), 5101);
 }
 
 #[test]

@@ -10,12 +10,15 @@ mod applied;
 mod copy;
 #[path = "../../../openraft/tests/store/crashes.rs"]
 mod crashes;
+#[path = "../../../openraft/tests/store/defaults.rs"]
+mod defaults;
 #[path = "../../../openraft/tests/store/dropped.rs"]
 mod dropped;
 mod guide;
 mod isolated;
 #[path = "../../../openraft/tests/store/migrate.rs"]
 mod migrate;
+mod peers;
 #[path = "../../../openraft/tests/store/snapshots.rs"]
 mod snapshots;
 #[path = "../../../openraft/tests/store/suite.rs"]

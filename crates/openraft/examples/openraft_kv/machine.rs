@@ -90,7 +90,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Starts empty, or from the file in which earlier releases of this example kept the snapshot.
+    /// Starts empty, or from the file in which the releases 7355f8a and 895034d kept the snapshot.
     pub(crate) fn open(old_snapshot: &Path) -> io::Result<Machine> {
         let state = match fs::read(old_snapshot) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => State::default(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use openraft::RaftSnapshotBuilder as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
-use seawall_openraft::Log;
+use seawall_openraft::{Log, LogOptions};
 use serde_bytes::ByteBuf;
 
 use crate::link::Network;
@@ -74,7 +74,8 @@ async fn the_snapshot_file_of_an_earlier_release_is_moved_into_the_log() {
 #[tokio::test]
 async fn the_manual_quotes_the_error_of_a_start_without_the_snapshot() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open_async(dir.path().join("log")).await.unwrap();
+    let log =
+        LogOptions::new().durable_state_machines(true).open_async(dir.path().join("log")).await.unwrap();
     let mut store = log.group::<Types>(1).await.unwrap();
     store.save_committed(Some(log_id(5))).await.unwrap();
     store.purge(log_id(5)).await.unwrap();

@@ -12,7 +12,8 @@ use crate::support::version::{StateMachine, Vote, append, entry, id, start, trun
 
 /// Opens the log without threads, so that nothing becomes durable by chance.
 async fn open(disk: &SimDisk) -> (Log, GroupStore<Nodes>) {
-    let options = LogOptions::new().wal(Options::new().threads(false).mmap(false));
+    let options =
+        LogOptions::new().durable_state_machines(true).wal(Options::new().threads(false).mmap(false));
     let log = options.open_on(Arc::new(disk.clone())).unwrap();
     let store = log.group(1).await.unwrap();
     (log, store)

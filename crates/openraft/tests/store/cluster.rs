@@ -43,7 +43,11 @@ impl Node {
 
     async fn start(&mut self, network: &Network) {
         let below = Options::new().segment_size(64 << 10);
-        let options = LogOptions::new().node_id(self.id).wal(below).purge_in_background(64 << 10);
+        let options = LogOptions::new()
+            .durable_state_machines(true)
+            .node_id(self.id)
+            .wal(below)
+            .purge_in_background(64 << 10);
         let log = options.open_async(self.dir.path()).await.unwrap();
         let mut members = BTreeMap::new();
         for (group, machine) in &self.machines {

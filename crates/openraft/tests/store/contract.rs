@@ -37,7 +37,10 @@ fn entries(range: std::ops::Range<u64>, bytes: usize) -> Vec<Entry> {
 }
 
 fn small() -> LogOptions {
-    LogOptions::new().wal(Options::new().segment_size(64 << 10)).purge_in_background(64 << 10)
+    LogOptions::new()
+        .durable_state_machines(true)
+        .wal(Options::new().segment_size(64 << 10))
+        .purge_in_background(64 << 10)
 }
 
 async fn state(store: &mut GroupStore<Nodes>) -> (Option<Id>, Option<Id>) {
@@ -57,7 +60,7 @@ fn reason(e: &std::io::Error) -> &Error {
 #[tokio::test]
 async fn log_ids_and_votes_round_trip() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new().durable_state_machines(true).open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     // Two successive leaders in one term.
     store.blocking_append([entry(3, 8, 0, 1), entry(3, 9, 1, 1), entry(3, 9, 2, 1)]).await.unwrap();
@@ -110,7 +113,7 @@ async fn a_vote_never_regresses() {
 #[tokio::test]
 async fn truncating_with_and_without_replacement() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open(dir.path()).unwrap();
+    let log = LogOptions::new().durable_state_machines(true).open(dir.path()).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.blocking_append(entries(0..10, 1)).await.unwrap();
     store.truncate_after(Some(id(1, 1, 6))).await.unwrap();
@@ -128,7 +131,7 @@ async fn truncating_with_and_without_replacement() {
 #[tokio::test]
 async fn gaps_are_rejected_and_reported_to_the_callback() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open(dir.path()).unwrap();
+    let log = LogOptions::new().durable_state_machines(true).open(dir.path()).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.blocking_append(entries(0..3, 1)).await.unwrap();
     for hole in [vec![entry(1, 1, 4, 1)], vec![entry(1, 1, 3, 1), entry(1, 1, 5, 1)]] {

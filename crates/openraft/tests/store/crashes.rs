@@ -210,7 +210,7 @@ impl Adapter {
             .mmap(false)
             .threads(false)
             .idle_marker(Duration::from_secs(3600));
-        Adapter { options: LogOptions::new().node_id(1).wal(wal) }
+        Adapter { options: LogOptions::new().durable_state_machines(true).node_id(1).wal(wal) }
     }
 }
 

@@ -101,7 +101,11 @@ async fn an_only_voter_and_a_new_member_start_afresh() {
 
 /// Starts node 1 on a copy of the disk. It campaigns only when it is initialized.
 async fn started(disk: &SimDisk, options: LogOptions, machine: StateMachine) -> (Log, Member) {
-    let log = options.wal(Options::new().mmap(false)).open_on(Arc::new(disk.kill())).unwrap();
+    let log = options
+        .durable_state_machines(true)
+        .wal(Options::new().mmap(false))
+        .open_on(Arc::new(disk.kill()))
+        .unwrap();
     let config = Config { enable_elect: false, ..Config::default() };
     let member = isolated::start(1, config, log.group(1).await.unwrap(), machine).await;
     (log, member)

@@ -127,7 +127,13 @@ fn members() -> Membership<u64, BasicNode> {
 async fn written(closed: bool) -> Files {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_secs(3600));
-    let log = LogOptions::new().node_id(1).wal(wal).purge_in_background(32 << 10).open(dir.path()).unwrap();
+    let log = LogOptions::new()
+        .node_id(1)
+        .durable_state_machines(true)
+        .wal(wal)
+        .purge_in_background(32 << 10)
+        .open(dir.path())
+        .unwrap();
 
     let mut nodes = log.group::<Nodes>(1).await.unwrap();
     for from in (0..60).step_by(6) {

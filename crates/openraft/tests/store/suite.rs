@@ -14,7 +14,10 @@ use crate::support::version::{entry, id, suite};
 use crate::support::{Nodes, Terms};
 
 fn options(mmap: bool) -> LogOptions {
-    LogOptions::new().wal(Options::new().segment_size(256 << 10).mmap(mmap)).purge_in_background(256 << 10)
+    LogOptions::new()
+        .durable_state_machines(true)
+        .wal(Options::new().segment_size(256 << 10).mmap(mmap))
+        .purge_in_background(256 << 10)
 }
 
 /// Creates a group for each case, all in one log.
