@@ -11,7 +11,7 @@ use seawall_openraft::{GroupStore, Log, LogOptions};
 
 use crate::peers::{Member, Peers, install_snapshot, membership, read_barrier};
 use crate::support::Nodes;
-use crate::support::version::{StateMachine, Vote, append, entry, id, start};
+use crate::support::version::{StateMachine, Vote, append, entry, id, read_vote, start};
 
 const TIMEOUT: Option<Duration> = Some(Duration::from_secs(60));
 
@@ -82,6 +82,17 @@ async fn a_linearizable_read_on_a_restarted_leader_sees_its_last_write() {
     node.peers.accept_entries();
     node.member.wait(TIMEOUT).applied_index_at_least(Some(50), "its last write").await.unwrap();
     read_barrier(&node.member).await.unwrap();
+}
+
+/// A restarted follower of openraft 0.9 does so at its leader's first heartbeat.
+#[tokio::test]
+async fn saving_the_stored_vote_again_needs_no_space() {
+    let (log, mut store) = open(&killed_after_a_write(2, &[1, 2, 3]).await, LogOptions::new()).await;
+    let end = log.group_log().wal().next_lsn();
+    let vote = Vote::new_committed(1, 2);
+    store.save_vote(&vote).await.unwrap();
+    assert_eq!(log.group_log().wal().next_lsn(), end);
+    assert_eq!(read_vote(&mut store).await.unwrap(), Some(vote));
 }
 
 #[tokio::test]
