@@ -68,8 +68,8 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogStorage<C> for GroupStore<C, K> {
         self.set_vote(vote).await.or_failed::<C>(ErrorSubject::Vote, ErrorVerb::Write)
     }
 
-    /// Returns a vote from before this store was opened as not committed, so that a restarted leader
-    /// holds an election.
+    /// Returns a vote from before this store was opened as not committed, so that a restarted
+    /// leader holds an election.
     ///
     /// openraft 0.9 would otherwise resume the old term, and serve linearizable reads at the saved
     /// committed log id, which a crash can leave behind the acknowledged writes. The stored vote

@@ -82,7 +82,7 @@ impl LogOptions {
     }
 
     /// Declares that each state machine restarts from its own storage, with at least the state of
-    /// its last snapshot (`false` by default). The stores then purge whatever openraft asks them to.
+    /// its last snapshot (`false` by default). The stores then carry out each of openraft's purges.
     ///
     /// An in-memory state machine needs `GroupStore::durable_snapshots` instead. With neither, a
     /// store [keeps its entries](crate::GroupStore#purging).

@@ -383,7 +383,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         self.reader.raw.truncate(index).await
     }
 
-    /// openraft's purge: removes the entries up to and including `id`, if durable state covers them.
+    /// Removes the entries up to and including `id`, if durable state covers them.
     pub(crate) async fn remove_upto(&self, id: &LogIdOf<C>) -> Result<()> {
         let gate = self.writer.purge_gate.lock().clone();
         let group = self.reader.raw.id();
