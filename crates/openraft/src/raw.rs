@@ -131,16 +131,20 @@ impl RawLog {
     /// Saves the vote; it is durable when this returns.
     pub(crate) async fn save_vote(&self, vote: &Encoded) -> Result<()> {
         let mut batch = self.log.batch();
-        batch.set(self.id(), VOTE, vote.at, &vote.bytes)?;
+        // A restarted follower of openraft 0.9 saves its stored vote again, which must work on a
+        // full disk. An empty batch only waits until the earlier ones are durable.
+        let is_stored = self.saved(VOTE)?.is_some_and(|stored| stored.bytes == vote.bytes);
+        if !is_stored {
+            batch.set(self.id(), VOTE, vote.at, &vote.bytes)?;
+        }
         self.submit_durably(batch).await
     }
 
-    /// Saves the last committed log id. If `durably`, it is durable when this returns, and so are
-    /// the entries up to it.
-    pub(crate) async fn save_committed(&self, committed: &Encoded, durably: bool) -> Result<()> {
+    /// Saves the last committed log id, which becomes durable with the next synced write.
+    pub(crate) async fn save_committed(&self, committed: &Encoded) -> Result<()> {
         let mut batch = self.log.batch();
         batch.set(self.id(), COMMITTED, committed.at, &committed.bytes)?;
-        if durably { self.submit_durably(batch).await } else { self.submit_lazily(batch).await }
+        self.submit_lazily(batch).await
     }
 
     /// Durably saves the vote and committed log id of a copied group, and marks the group as

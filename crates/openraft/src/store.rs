@@ -7,6 +7,7 @@ use std::io;
 use std::marker::PhantomData;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::lock::Mutex as AsyncMutex;
 use parking_lot::Mutex;
@@ -15,7 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec::{Codec, MessagePack};
-use crate::error::{Error, Result};
+use crate::error::{ALLOW_PURGES, Error, Result};
 use crate::log::{Log, WriterLease};
 use crate::options::StoreOptions;
 use crate::purge_gate::PurgeGate;
@@ -78,6 +79,16 @@ impl Log {
 ///
 /// A clone is another handle on the same store; writes through clones are serialized. The group
 /// stays in use until the last clone is dropped.
+///
+/// # Purging
+///
+/// A member can restart only if durable state covers the entries that it has purged.
+///
+/// | the state machine | `purge` |
+/// |---|---|
+/// | is wrapped with `durable_snapshots` | waits until the stored snapshot covers the entries |
+/// | is [declared durable](crate::LogOptions::durable_state_machines), or has started on a log that was already purged | removes the entries |
+/// | any other | keeps the entries and logs a warning; fails with [`Error::NotDurable`] if the log lacks them |
 pub struct GroupStore<C: RaftTypeConfig, K: Codec = MessagePack> {
     reader: GroupReader<C, K>,
     writer: Arc<Writer>,
@@ -89,6 +100,8 @@ struct Writer {
     lock: AsyncMutex<()>,
     /// Set if the log stores the state machine's snapshots.
     purge_gate: Mutex<Option<Arc<PurgeGate>>>,
+    /// Whether the stored vote was saved through this store, and not before it was opened.
+    has_saved_vote: AtomicBool,
     log: Log,
     _lease: WriterLease,
 }
@@ -189,6 +202,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         let writer = Writer {
             lock: AsyncMutex::new(()),
             purge_gate: Mutex::new(None),
+            has_saved_vote: AtomicBool::new(false),
             log: log.clone(),
             _lease: lease,
         };
@@ -239,7 +253,14 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         {
             return Err(Error::Dropped { group, mark: mark.clone() });
         }
-        self.reader.raw.save_vote(&self.encode_vote(vote)?).await
+        self.reader.raw.save_vote(&self.encode_vote(vote)?).await?;
+        self.writer.has_saved_vote.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    #[allow(dead_code)] // Only openraft 0.9 needs it.
+    pub(crate) fn has_saved_vote(&self) -> bool {
+        self.writer.has_saved_vote.load(Ordering::Acquire)
     }
 
     /// Whether a group that a repair has dropped, and that was created again, may save this vote.
@@ -281,7 +302,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
             None => Encoded { at: Position::default(), bytes: Vec::new() },
         };
         let _writing = self.writer.lock.lock().await;
-        self.reader.raw.save_committed(&committed, self.reader.options.sync_committed).await
+        self.reader.raw.save_committed(&committed).await
     }
 
     pub(crate) fn committed(&self) -> Result<Option<LogIdOf<C>>> {
@@ -360,17 +381,45 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         self.reader.raw.truncate(index).await
     }
 
-    /// Removes the entries up to and including the one with log id `id`.
+    /// Removes the entries up to and including `id`, if durable state covers them.
     pub(crate) async fn remove_upto(&self, id: &LogIdOf<C>) -> Result<()> {
         let gate = self.writer.purge_gate.lock().clone();
+        let group = self.reader.raw.id();
         let index = position::<C>(id).index;
-        if let Some(gate) = gate
-            && !gate.wait(index).await
-        {
-            let why =
-                format!("the entries up to {index} were not purged, because no saved snapshot covers them");
-            return Err(Error::Snapshot { group: self.reader.raw.id(), why });
+        if let Some(gate) = gate {
+            if !gate.wait(index).await {
+                let why = format!(
+                    "the entries up to {index} were not purged, because no saved snapshot covers them"
+                );
+                return Err(Error::Snapshot { group, why });
+            }
+        } else if !self.reader.options.durable_state_machines {
+            tracing::warn!(
+                target: "seawall::openraft",
+                "group {group} has no durable state declared, so its log may grow without limit, and a \
+                 member may be unable to install a snapshot: {ALLOW_PURGES}"
+            );
+            // Only a durable state machine can have started on a log that was already purged.
+            if self.reader.raw.saved(PURGED)?.is_none() {
+                return self.check_can_replay_upto(id).await;
+            }
         }
+        self.force_purge(id).await
+    }
+
+    /// Fails unless the log has the entry `id`. If it has, a purge can be skipped: openraft appends
+    /// after that entry, and the next start replays the log from its beginning.
+    async fn check_can_replay_upto(&self, id: &LogIdOf<C>) -> Result<()> {
+        let index = position::<C>(id).index;
+        let stored = self.reader.read(index..index.saturating_add(1), u64::MAX).await?;
+        if stored.first().map(log_id::<C>).as_ref() != Some(id) {
+            return Err(Error::NotDurable { group: self.reader.raw.id(), index });
+        }
+        Ok(())
+    }
+
+    /// Removes the entries up to and including `id`, whatever covers them.
+    pub(crate) async fn force_purge(&self, id: &LogIdOf<C>) -> Result<()> {
         let _writing = self.writer.lock.lock().await;
         self.reader.raw.purge(&self.encode_log_id(id)?).await
     }

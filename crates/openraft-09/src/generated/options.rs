@@ -27,8 +27,7 @@ pub struct LogOptions {
 pub(crate) struct StoreOptions {
     /// Maximum bytes of entries read at once.
     pub(crate) read_bytes: u64,
-    /// Whether a committed log id is durable before the entries up to it are applied.
-    pub(crate) sync_committed: bool,
+    pub(crate) durable_state_machines: bool,
 }
 
 impl Default for LogOptions {
@@ -37,7 +36,7 @@ impl Default for LogOptions {
             node_id: None,
             wal: Options::new(),
             groups: GroupOptions::new().purge_in_background(PURGE),
-            stores: StoreOptions { read_bytes: READ, sync_committed: false },
+            stores: StoreOptions { read_bytes: READ, durable_state_machines: false },
         }
     }
 }
@@ -84,16 +83,14 @@ impl LogOptions {
         self
     }
 
-    /// Whether `save_committed` waits until the committed log id is durable (`false` by default).
-    /// openraft applies the entries up to that id only afterwards.
+    /// Declares that each state machine restarts from its own storage, with at least the state of
+    /// its last snapshot (`false` by default). The stores then carry out each of openraft's purges.
     ///
-    /// With this option, an in-memory state machine restarts with every write that was ever read
-    /// from it. Without the option, the last milliseconds of writes may be missing just after a
-    /// restart. `ensure_linearizable` waits for those writes, except on a restarted leader that
-    /// resumes without an election, as in openraft 0.9. The option costs a second fsync per write.
+    /// An in-memory state machine needs `GroupStore::durable_snapshots` instead. With neither, a
+    /// store [keeps its entries](crate::GroupStore#purging).
     #[must_use]
-    pub fn sync_committed(mut self, yes: bool) -> Self {
-        self.stores.sync_committed = yes;
+    pub fn durable_state_machines(mut self, yes: bool) -> Self {
+        self.stores.durable_state_machines = yes;
         self
     }
 
