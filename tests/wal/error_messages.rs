@@ -28,7 +28,7 @@ fn every_error_is_in_the_guide() {
         (include_str!("../../src/error/replay_problem.rs"), "ReplayProblem", replay),
         (include_str!("../../src/raft/error.rs"), "Error", raft),
         (include_str!("../../src/raft/error.rs"), "Missing", raft),
-        (include_str!("../../src/raft/drivers/driving/refusal.rs"), "Refusal", raft),
+        (include_str!("../../src/raft/drivers/ready_loop/input/refusal.rs"), "Refusal", raft),
         (include_str!("../../src/groups/types/error.rs"), "Error", raft),
         (include_str!("../../src/groups/types/error.rs"), "ContentProblem", raft),
         (include_str!("../../src/raft/drivers/node/error.rs"), "NodeError", node),
