@@ -116,8 +116,7 @@ fn commit(members: &mut [Member]) -> Result<(), Failure> {
 
 fn main() -> Result<(), Failure> {
     let dir = tempfile::tempdir()?;
-    let open = || RaftOptions::new().node_id(1).open(dir.path());
-    let log = open()?;
+    let log = RaftOptions::new().first_start(true).open(dir.path())?;
     measured(&log, "10,000 groups created in one batch", || create(&log))?;
     let mut members = start(&log)?;
     measured(&log, "an election in each", || elect(&mut members))?;
@@ -138,7 +137,7 @@ fn main() -> Result<(), Failure> {
     log.close()?;
 
     let begun = Instant::now();
-    let log = open()?;
+    let log = RaftLog::open(dir.path())?;
     println!("reopened in {:.0} ms", begun.elapsed().as_secs_f64() * 1e3);
     let mut members = start(&log)?;
     run(&mut members)?;

@@ -42,7 +42,7 @@ struct Server {
 impl Server {
     /// The operator declares the first start by passing the initial members.
     fn start(dir: &Path, initial_members: Option<ConfState>) -> Result<Server, Box<dyn Error>> {
-        let storage = RaftOptions::new().node_id(1).open_group(dir, GROUP, initial_members)?;
+        let storage = RaftOptions::new().open_group(dir, GROUP, initial_members)?;
         // The state machine starts where the snapshot ends.
         let snapshot = storage.snapshot_data()?;
         let words = snapshot.as_ref().map_or_else(Words::default, |s| Words::load(&s.data));

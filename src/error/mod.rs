@@ -451,6 +451,15 @@ impl Error {
         }
     }
 
+    /// The directory, if the error says that it does not exist or holds no log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn missing_log(&self) -> Option<&std::path::Path> {
+        let Error::Io { op, path, source, .. } = self else { return None };
+        let is_missing = source.kind() == io::ErrorKind::NotFound && [FIND_LOG, OPEN_DIRECTORY].contains(op);
+        if is_missing { Some(path) } else { None }
+    }
+
     /// This error with the advice of the layer that reports it, if it is about corruption.
     #[doc(hidden)]
     #[must_use]

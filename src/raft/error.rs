@@ -60,6 +60,18 @@ pub enum Error {
         dir: PathBuf,
     },
 
+    /// The directory is missing or holds no log, and no first start was declared.
+    #[error(
+        "{} holds no Raft log. If this member has run before, check the path and that its volume is mounted: it \
+         must not start without its votes and entries. Only at its first start, pass the initial members to \
+         `RaftOptions::open_group`, or set `RaftOptions::first_start`",
+        dir.display()
+    )]
+    NoLog {
+        /// The directory.
+        dir: PathBuf,
+    },
+
     /// The log has no such group, or it was removed.
     #[error("{}", Below::NoSuchGroup { group: *group })]
     NoSuchGroup {
@@ -447,7 +459,7 @@ pub enum Error {
         why: &'static str,
     },
 
-    /// A [`ReadyLoop`](super::ReadyLoop) cannot start on this group.
+    /// A driver cannot start on this group.
     #[error("group {group} cannot be started: {problem}")]
     CannotStart {
         /// The group.
@@ -669,12 +681,15 @@ pub enum StartProblem {
         /// Raft's message.
         why: String,
     },
-    /// The log's directory is pinned to another node id.
-    #[error("`Config::id` is {configured}, but the directory belongs to node {owner}: check both")]
+    /// The group, or its whole directory, belongs to another member.
+    #[error(
+        "this member's id is {configured}, but the data belongs to member {owner}: check the id and the \
+         directory. A member must not start on a copy of another member's directory"
+    )]
     OtherNode {
-        /// The id in raft's `Config`.
+        /// The id that the member was started with.
         configured: u64,
-        /// The id that the directory is pinned to.
+        /// The stored id.
         owner: u64,
     },
     /// Another `ReadyLoop` or a `Node` drives the group.

@@ -28,7 +28,7 @@
 //! # let dir = tempfile::tempdir()?;
 //! # let is_first_start = true;
 //! let members = is_first_start.then(|| ConfState::from((vec![1, 2, 3], vec![])));
-//! let group = RaftOptions::new().node_id(1).open_group(dir.path(), 7, members)?;
+//! let group = RaftOptions::new().open_group(dir.path(), 7, members)?;
 //! let log = group.log();
 //!
 //! let mut entry = Entry::default();

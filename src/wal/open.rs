@@ -98,7 +98,7 @@ impl Options {
 
     /// Creates nothing if the options are invalid for this kind of log.
     pub(crate) fn disk_for(&self, kind: LogKind, dir: &Path) -> Result<Arc<dyn Disk>> {
-        let first = if self.check_for(kind)?.create { make_directory(dir) } else { open_directory(dir) };
+        let first = if self.check_for(kind)?.creates() { make_directory(dir) } else { open_directory(dir) };
         with_standby(first?, self.wanted_standby(), self.failover())
     }
 }

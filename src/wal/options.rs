@@ -62,7 +62,7 @@ pub struct Options {
     /// The owner id, such as a Raft node id, to check against the log's, or to record if the log
     /// has none.
     pub(crate) owner: Option<u64>,
-    pub(crate) create: bool,
+    create: Option<bool>,
     wait_for_lock: Duration,
     pub(crate) slow_sync: Duration,
     /// Whether the log may start threads.
@@ -102,7 +102,7 @@ impl fmt::Debug for Options {
             .field("mmap", &self.mmap)
             .field("compression", &self.compression)
             .field("owner", &self.owner)
-            .field("create", &self.create)
+            .field("create", &self.creates())
             .field("wait_for_lock", &self.wait_for_lock)
             .field("slow_sync", &self.slow_sync)
             .field("standby", &self.standby)
@@ -150,7 +150,7 @@ impl Options {
             mmap: true,
             compression: Compression::WhenFaster,
             owner: None,
-            create: true,
+            create: None,
             wait_for_lock: Duration::ZERO,
             slow_sync: Duration::from_millis(500),
             threads: true,
@@ -306,11 +306,26 @@ impl Options {
         self
     }
 
-    /// Whether to create a log if the directory holds none (the default).
+    /// Whether to create a log if the directory holds none. That is the default, except in a Raft
+    /// layer, whose option `first_start` sets this one.
     #[must_use]
     pub const fn create_if_missing(mut self, yes: bool) -> Self {
-        self.create = yes;
+        self.create = Some(yes);
         self
+    }
+
+    /// Sets the default of [`Options::create_if_missing`], unless that option is set.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn create_by_default(self, yes: bool) -> Self {
+        if self.create.is_none() { self.create_if_missing(yes) } else { self }
+    }
+
+    /// Whether an open creates a missing log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn creates(&self) -> bool {
+        self.create.unwrap_or(true)
     }
 
     /// How long `open` waits for another process to release the log before it returns
@@ -526,7 +541,7 @@ impl Options {
             block_align: align,
             max_record_size: None,
             mmap: false,
-            create: false,
+            create: Some(false),
             ..self.clone()
         }
     }

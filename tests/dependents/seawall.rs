@@ -1,6 +1,6 @@
 //! Commits a Raft entry, and reads it after a reopen. The CLI then inspects this log.
 
-use seawall::raft::RaftLog;
+use seawall::raft::{RaftLog, RaftOptions};
 use seawall::raft::raft::eraftpb::Entry;
 use seawall::raft::raft::{GetEntriesContext, Storage as _};
 
@@ -9,7 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     entry.index = 1;
     entry.term = 1;
     entry.data = b"hello".to_vec().into();
-    let log = RaftLog::open("log")?;
+    let log = RaftOptions::new().first_start(true).open("log")?;
     log.create_group(7, (vec![1], vec![]).into())?;
     let mut batch = log.batch();
     batch.append(7, &[entry.clone()])?;

@@ -53,7 +53,7 @@ impl fmt::Debug for RaftLog {
 }
 
 impl RaftLog {
-    /// Opens the log in this directory with the default options, creating it if it is missing.
+    /// Opens the existing log in this directory with the default options.
     ///
     /// # Errors
     /// As [`RaftOptions::open`].
@@ -438,9 +438,12 @@ impl Source for RaftLog {
 }
 
 impl RaftOptions {
-    /// Opens the log in this directory, creating it if it is missing.
+    /// Opens the log in this directory. It creates a missing one only at a
+    /// [first start](RaftOptions::first_start).
     ///
     /// # Errors
+    /// [`Error::NoLog`] at any other start; [`Error::CannotStart`] if the node id is not that of a
+    /// group's member.
     /// [`Error::InvalidNodeId`] for node 0. [`Error::Log`] with an error of the underlying log,
     /// such as `Locked`, `OwnerMismatch` or `Corruption`; `UnknownCodec` or `MissingKey` if the
     /// log's codec or one of its keys is not configured. [`Error::Incomplete`] when a group is
@@ -455,18 +458,16 @@ impl RaftOptions {
         self.open_on(disk)
     }
 
-    /// Opens the log in this directory and returns one of its groups. This is the safe way to start
-    /// a node.
+    /// Opens the log in this directory and returns one of its groups.
     ///
-    /// Pass `initial_members` only at a first start that the operator has declared, for example
-    /// with a flag `--init`. The log and the group are then created, unless they exist. At any
-    /// other start, a missing log or group is an error: a node on an unmounted volume must not
-    /// start without its votes and entries.
+    /// Passing `initial_members` declares a [first start](RaftOptions::first_start): the log and
+    /// the group are created, unless they exist. At any other start, pass `None`, so that a missing
+    /// log or group is an error.
     ///
     /// [`GroupStorage::log`] returns the log, with its other groups.
     ///
     /// # Errors
-    /// As [`RaftOptions::open`]. Without `initial_members`, [`Error::Log`] if there is no log, and
+    /// As [`RaftOptions::open`]. Without `initial_members`, [`Error::NoLog`] and
     /// [`Error::NoSuchGroup`].
     pub fn open_group(
         self,
@@ -474,8 +475,7 @@ impl RaftOptions {
         group: u64,
         initial_members: Option<ConfState>,
     ) -> Result<GroupStorage> {
-        let below = self.below()?.create_if_missing(initial_members.is_some());
-        let log = self.wal(below).open(dir)?;
+        let log = self.first_start(initial_members.is_some()).open(dir)?;
         match (log.group(group), initial_members) {
             (Some(storage), _) => Ok(storage),
             (None, Some(members)) => log.create_group(group, members),
@@ -524,7 +524,8 @@ impl RaftOptions {
 
     pub(in crate::raft) fn open_even_if_migrating(self, disk: Arc<dyn Disk>) -> Result<RaftLog> {
         let shared =
-            RaftShared::open(&self, |below, summarizer, accept| below.open_if(disk, summarizer, accept))?;
+            RaftShared::open(&self, |below, summarizer, accept| below.open_if(disk, summarizer, accept))
+                .map_err(|e| self.explain_missing_log(e))?;
         let log = RaftLog::opened(shared)?;
         if let Some(schedule) = self.groups()?.scrubbing() {
             log.scrub_in_background(schedule.bytes_per_second, schedule.interval)?;

@@ -17,6 +17,7 @@ pub(in crate::raft) const SNAPSHOT_CHUNK: u32 = 1 << 20;
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
     node_id: Option<u64>,
+    first_start: Option<bool>,
     groups: GroupOptions,
     snapshot_chunk: u32,
     snapshots: SnapshotPolicy,
@@ -45,6 +46,7 @@ impl RaftOptions {
     pub fn new() -> Self {
         RaftOptions {
             node_id: None,
+            first_start: None,
             groups: GroupOptions::new(),
             snapshot_chunk: SNAPSHOT_CHUNK,
             snapshots: SnapshotPolicy::Kept,
@@ -54,10 +56,24 @@ impl RaftOptions {
     }
 
     /// The id of the raft node that this directory belongs to. The first one given is pinned to the
-    /// directory; from then on, opening it as another node is an error.
+    /// directory; from then on, opening it as another node is an error. Without this option, each
+    /// group stores the id of the first driver that starts on it, and refuses any other.
     #[must_use]
     pub fn node_id(mut self, id: u64) -> Self {
         self.node_id = Some(id);
+        self
+    }
+
+    /// Declares that this is the node's first start, so that the open creates a missing log. By
+    /// default the open fails with [`Error::NoLog`] instead, because a member that starts on an
+    /// unmounted volume would vote without its earlier votes and entries.
+    ///
+    /// Take the value from the operator, for example from a flag `--init`. An existing log is
+    /// opened as it is, so an interrupted first start can be repeated. This option sets
+    /// [`Options::create_if_missing`].
+    #[must_use]
+    pub fn first_start(mut self, yes: bool) -> Self {
+        self.first_start = Some(yes);
         self
     }
 
@@ -72,21 +88,33 @@ impl RaftOptions {
         self
     }
 
-    /// Overrides [`Options::create_if_missing`], for a log that replaces a corrupt one.
+    /// Makes [`RaftOptions::first_start`] the default, for a caller that has its own protection
+    /// against a missing log.
     #[doc(hidden)]
     #[must_use]
-    pub fn create_if_missing(self) -> Self {
+    pub fn create_by_default(self) -> Self {
         let below = self.groups.below().clone();
-        self.wal(below.create_if_missing(true))
+        self.wal(below.create_by_default(true))
     }
 
     /// Like [`Options::disk`].
     ///
     /// # Errors
-    /// [`Error::InvalidNodeId`]; [`Error::Log`].
+    /// [`Error::InvalidNodeId`]; [`Error::NoLog`]; [`Error::Log`].
     #[doc(hidden)]
     pub fn disk(&self, dir: &std::path::Path) -> Result<Arc<dyn crate::io::Disk>> {
-        Ok(self.below()?.disk_for(LogKind::Layered, dir)?)
+        self.below()?.disk_for(LogKind::Layered, dir).map_err(|e| self.explain_missing_log(e.into()))
+    }
+
+    /// Turns the error for a missing log or directory into one that says how to create the log.
+    pub(super) fn explain_missing_log(&self, error: Error) -> Error {
+        if let Error::Log(below) = &error
+            && let Some(dir) = below.missing_log()
+            && self.below().is_ok_and(|options| !options.creates())
+        {
+            return Error::NoLog { dir: dir.to_owned() };
+        }
+        error
     }
 
     /// Makes [`SnapshotPolicy::OnDemand`] the policy for new groups, for state machines with their
@@ -169,6 +197,10 @@ impl RaftOptions {
     /// The options of the underlying log, with the node id as its owner.
     pub(crate) fn below(&self) -> Result<Options> {
         let below = self.groups.below().clone();
+        let below = match self.first_start {
+            Some(yes) => below.create_if_missing(yes),
+            None => below.create_by_default(false),
+        };
         match self.node_id {
             Some(0) => Err(Error::InvalidNodeId),
             Some(id) => Ok(below.owner(id)),

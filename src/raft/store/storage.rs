@@ -558,7 +558,8 @@ mod tests {
     #[test]
     fn fetching_compacted_or_overwritten_entries_is_not_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        let log = RaftOptions::new().wal(Options::new().mmap(false)).open(dir.path()).unwrap();
+        let log =
+            RaftOptions::new().first_start(true).wal(Options::new().mmap(false)).open(dir.path()).unwrap();
         let group = log.create_group(1, ConfState::default()).unwrap();
         let append = |entries: &[Entry]| {
             let mut batch = log.batch();

@@ -439,7 +439,7 @@ fn find_superblock(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     if let Some(file) = found.in_directory(disk)? {
         return Ok((file, false));
     }
-    if !options.create {
+    if !options.creates() {
         return Err(Error::io(crate::error::FIND_LOG, disk.path(), std::io::ErrorKind::NotFound.into()));
     }
     let mut uuid = [0; 16];

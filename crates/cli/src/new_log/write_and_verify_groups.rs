@@ -103,7 +103,7 @@ pub(crate) fn write(
     source: &impl GroupSource,
     groups: &[NewGroup],
 ) -> Result<(), Failure> {
-    let log = options.clone().open(at)?;
+    let log = options.clone().first_start(true).open(at)?;
     let bar = style::bar(groups.len() as u64, "groups written");
     let mut last: Option<Ticket> = None;
     for group in groups {

@@ -76,7 +76,7 @@ use crate::raft::store::state::SnapshotPolicy;
 /// # let dir = dir.path();
 /// let database = Arc::new(Mutex::new(Database::default()));
 /// let log = RaftOptions::new()
-///     .node_id(1)
+///     .first_start(true)
 ///     .snapshots_on_demand(Arc::new(Snapshots(Arc::clone(&database))))
 ///     .open(dir)?;
 /// let members = ConfState::from((vec![1], vec![]));

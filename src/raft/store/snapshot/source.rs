@@ -62,7 +62,7 @@ impl SnapshotDir {
 /// # use raft::eraftpb::{ConfState, Entry, HardState};
 /// # use seawall::raft::RaftOptions;
 /// # let dir = tempfile::tempdir()?;
-/// # let log = RaftOptions::new().node_id(1).open(dir.path())?;
+/// # let log = RaftOptions::new().first_start(true).open(dir.path())?;
 /// # let members = ConfState::from((vec![1], vec![]));
 /// # let group = log.create_group(7, members.clone())?;
 /// # let mut entry = Entry::default();
