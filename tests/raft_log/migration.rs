@@ -483,11 +483,11 @@ fn a_crash_while_the_first_entry_is_restored_loses_nothing() {
 fn a_new_node_is_told_to_open_its_log() {
     let top = tempfile::tempdir().unwrap();
     let (empty, missing) = (top.path(), &*top.path().join("missing"));
-    for (dir, old_dir) in [(missing, missing), (missing, empty), (empty, missing), (empty, empty)] {
-        let refused = options().migrate::<MemStorage>(dir, old_dir, &[]).unwrap_err();
-        assert!(refused.to_string().contains("new node, call `RaftOptions::open`"), "{refused}");
-        let MigrationError::Storage(Error::Log(e)) = refused else { panic!("{refused}") };
-        assert_eq!(e.io_kind(), Some(std::io::ErrorKind::NotFound));
+    let migrate = |dir, old_dir| options().first_start(false).migrate::<MemStorage>(dir, old_dir, &[]);
+    for dir in [missing, empty] {
+        let refused = migrate(dir, missing).unwrap_err();
+        assert!(refused.to_string().contains("calls `RaftOptions::open`"), "{refused}");
+        assert!(matches!(migrate(dir, empty), Err(MigrationError::Storage(Error::NoLog { .. }))));
     }
     // A node that has groups, or a migration record, is not new.
     let old = Old::new();

@@ -14,7 +14,6 @@ mod error;
 mod migrated_file;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -48,7 +47,7 @@ impl RaftOptions {
     ///
     /// If `dir` already holds groups but there is no record, the call checks that the old store is
     /// not ahead of them and writes the record. The old store is not modified. Without `groups`,
-    /// the call never creates a log: a new node calls [`RaftOptions::open`].
+    /// the call creates a log only at a [first start](RaftOptions::first_start).
     ///
     /// # Errors
     /// [`MigrationError::AlreadyMigrated`] if `dir` does not hold the log that received the copy,
@@ -62,7 +61,10 @@ impl RaftOptions {
     ) -> Result<RaftLog> {
         let dir = dir.as_ref();
         let old = match open_directory(old_dir.as_ref()) {
-            Err(e) if groups.is_empty() => return Err(with_advice_for_new_node(e).into()),
+            Err(e) if groups.is_empty() && e.missing_log().is_some() => {
+                let advice = "a new node, which never had an old store, calls `RaftOptions::open` instead";
+                return Err(e.with_note(advice).into());
+            }
             opened => opened?,
         };
         self.migrate_with(dir, |options| options.disk(dir), &*old, groups)
@@ -97,7 +99,7 @@ impl RaftOptions {
         let progress: BTreeMap<u64, Progress> = progress.collect::<Result<_>>()?;
         let log = match Record::read(old)? {
             Some(record) => {
-                let log = check_identity(open(self.only_existing()?), &record, dir, old)?;
+                let log = check_identity(open(self.first_start(false)), &record, dir, old)?;
                 check_not_ahead(&progress, |id| Some(record.progress_of(id)))?;
                 // The process that wrote the migration record may have been killed before it synced
                 // the old store's directory.
@@ -106,15 +108,9 @@ impl RaftOptions {
                 log
             }
             None => {
-                let log = if groups.is_empty() {
-                    // With nothing to copy, a new log could only take the place of a missing one.
-                    match open(self.only_existing()?) {
-                        Err(Error::Log(e)) => return Err(with_advice_for_new_node(e).into()),
-                        opened => opened?,
-                    }
-                } else {
-                    open(self)?
-                };
+                // An old store without a record shows that the new log has never been used. With
+                // nothing to copy, a new log could be taking the place of a missing one.
+                let log = open(if groups.is_empty() { self } else { self.create_by_default() })?;
                 receive(&log, groups, &progress)?;
                 Record::new(log.wal().uuid(), log.wal().disk().path(), progress).write(old)?;
                 log
@@ -123,28 +119,6 @@ impl RaftOptions {
         in_progress_file::clear(&**log.wal().disk())?;
         Ok(log)
     }
-
-    fn only_existing(self) -> Result<RaftOptions> {
-        let existing = self.below()?.create_if_missing(false);
-        Ok(self.wal(existing))
-    }
-}
-
-/// Whether the error says that a directory does not exist, or holds no log.
-fn is_missing(e: &crate::Error) -> bool {
-    let crate::Error::Io { op, source, .. } = e else { return false };
-    source.kind() == io::ErrorKind::NotFound
-        && [crate::error::FIND_LOG, crate::error::OPEN_DIRECTORY].contains(op)
-}
-
-/// Adds the remedy to the error for a missing directory or log.
-fn with_advice_for_new_node(e: crate::Error) -> crate::Error {
-    if !is_missing(&e) {
-        return e;
-    }
-    let advice = "without groups, `RaftOptions::migrate` never creates a log. If this is a new node, call \
-                  `RaftOptions::open` instead. If the node has run before, its data is missing";
-    e.with_note(advice)
 }
 
 /// Returns the opened log if it is the one that the migration record names.
@@ -157,7 +131,7 @@ fn check_identity(
     match opened {
         Ok(log) if log.wal().uuid() == record.log() => return Ok(log),
         Ok(_) => {}
-        Err(Error::Log(e)) if is_missing(&e) => {}
+        Err(Error::NoLog { .. }) => {}
         Err(e) => return Err(e.into()),
     }
     Err(MigrationError::AlreadyMigrated {
