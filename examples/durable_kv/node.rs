@@ -35,7 +35,9 @@ pub(crate) async fn run(args: NodeArgs, host: &HostArgs) -> Fallible<()> {
     let begun = Instant::now();
     std::fs::create_dir_all(&args.data)?;
     let database = database::open(&args.data.join("state.redb"))?;
+    // A host is safe on a new log, so any start may be the first.
     let log = RaftOptions::new()
+        .first_start(true)
         .node_id(args.id)
         .wal(host.log_options(args.log_options()))
         .open(args.data.join("log"))?;

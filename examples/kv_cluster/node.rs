@@ -51,7 +51,8 @@ pub(crate) async fn run(args: &NodeArgs, host: &HostArgs, snapshot_every: u64) -
     }
     let begun = Instant::now();
     let wal = host.log_options(Options::new().segment_size(SEGMENT));
-    let log = RaftOptions::new().node_id(args.id).wal(wal).open(&args.data)?;
+    // A host is safe on a new log, so any start may be the first.
+    let log = RaftOptions::new().first_start(true).node_id(args.id).wal(wal).open(&args.data)?;
     let options = host
         .options(args.id)?
         .tick(TICK)

@@ -49,10 +49,10 @@ struct Member {
 impl Member {
     /// Every start is the same. An empty replica waits until the group is founded, or adds it.
     async fn start(dir: &Path, id: u64, addresses: &Addresses) -> Result<Member, Failure> {
-        let log = RaftOptions::new().node_id(id).open(dir.join(id.to_string()))?;
+        let log = RaftOptions::new().node_id(id);
         // Requests wait for a leader, and an election can take a while on a slow disk.
         let options = HostOptions::new().tick(TICK).timeout(Duration::from_secs(60));
-        let host = options.start(log, addresses.clone()).await?;
+        let host = options.start_in(dir.join(id.to_string()), log, addresses.clone()).await?;
         let store = host.open(GROUP, InMemory::new(Pairs::default(), put)).await?;
         Ok(Member { host, store })
     }

@@ -10,7 +10,7 @@ fn add(sum: &mut u64, number: u64) -> u64 {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let host = Host::start(RaftOptions::new().node_id(1).open("log")?, [(1, "127.0.0.1:0")]).await?;
+    let host = Host::start("log", RaftOptions::new().node_id(1), [(1, "127.0.0.1:0")]).await?;
     let counter = host.open(1, InMemory::new(0, add)).await?;
     host.init(1, [1]).await?;
     assert_eq!((counter.propose(5).await?, counter.propose(2).await?), (5, 7));

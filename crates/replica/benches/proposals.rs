@@ -109,8 +109,7 @@ impl Group for Replica<InMemory<u64, Vec<u8>, ()>> {
 /// Returns the throughput, and the heap memory of an idle group.
 async fn with_replica(groups: u64, clients: u64, span: Duration) -> Result<(f64, f64), Failure> {
     let dir = tempfile::tempdir()?;
-    let log = RaftOptions::new().node_id(1).open(dir.path())?;
-    let host = Host::start(log, [(1, "127.0.0.1:0")]).await?;
+    let host = Host::start(dir.path(), RaftOptions::new().node_id(1), [(1, "127.0.0.1:0")]).await?;
     let before = counting_allocator::allocated();
     let mut replicas = Vec::new();
     for group in 1..=groups {

@@ -142,10 +142,11 @@ impl Durable for Accounts {
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let id = std::env::args().nth(1).ok_or("which member is this: 1, 2 or 3?")?.parse()?;
-    let log = RaftOptions::new().node_id(id).open(format!("accounts-{id}"))?;
+    let log = RaftOptions::new().node_id(id);
     let addresses = [(1, "127.0.0.1:7201"), (2, "127.0.0.1:7202"), (3, "127.0.0.1:7203")];
     // The database holds the state, so no snapshot file is kept beside the log.
-    let host = HostOptions::new().snapshots_on_demand(true).start(log, addresses).await?;
+    let options = HostOptions::new().snapshots_on_demand(true);
+    let host = options.start_in(format!("accounts-{id}"), log, addresses).await?;
     let database = Accounts::open(&format!("accounts-{id}.redb"))?;
     let accounts = host.open(1, database).await?;
     if !std::env::args().any(|arg| arg == "--restart") {

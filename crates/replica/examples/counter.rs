@@ -14,9 +14,8 @@ fn add(sum: &mut u64, number: u64) -> u64 {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let id = std::env::args().nth(1).ok_or("which member is this: 1, 2 or 3?")?.parse()?;
-    let log = RaftOptions::new().node_id(id).open(format!("counter-{id}"))?;
     let addresses = [(1, "127.0.0.1:7101"), (2, "127.0.0.1:7102"), (3, "127.0.0.1:7103")];
-    let host = Host::start(log, addresses).await?;
+    let host = Host::start(format!("counter-{id}"), RaftOptions::new().node_id(id), addresses).await?;
     let counter = host.open(1, InMemory::new(0, add)).await?;
     // A new group is founded once, when all its hosts are up.
     if std::env::args().any(|arg| arg == "--init") {

@@ -51,10 +51,11 @@ async fn start(dir: &Path) -> Fallible<Vec<(Host, Replica<Ledger>)>> {
             .segment_size(256 << 10)
             .compression(Compression::Never)
             .observer(Arc::new(Printer(id)));
-        let log = RaftOptions::new().node_id(id).wal(wal).open(dir.join(id.to_string()))?;
+        let log = RaftOptions::new().node_id(id).wal(wal);
         // By default a pass begins once an hour.
         let options = HostOptions::new().scrub(8 << 20, Duration::from_secs(2));
-        let host = options.transport(listener).start(log, addresses.clone()).await?;
+        let host =
+            options.transport(listener).start_in(dir.join(id.to_string()), log, addresses.clone()).await?;
         let ledger = InMemory::new(String::new(), |lines: &mut String, line: String| lines.push_str(&line));
         let replica = host.open(1, ledger).await?;
         members.push((host, replica));

@@ -303,7 +303,7 @@ impl HostOptions {
         self
     }
 
-    /// Opens the log in `dir`, and starts the host on it.
+    /// Like [`Host::start`], with these options.
     ///
     /// If the log is too corrupt to open, and each of its groups has a majority of voters on other
     /// hosts, its files are moved to `dir/corrupt-<n>`. The host then starts on a new log with the
@@ -319,7 +319,7 @@ impl HostOptions {
         addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
     ) -> Result<Host, Error> {
         let dir = dir.as_ref().to_owned();
-        let options = log.clone();
+        let options = log.clone().create_by_default();
         let disk = tokio::task::spawn_blocking(move || options.disk(&dir));
         self.start_on(disk.await.map_err(Error::invalid)??, log, addresses).await
     }
@@ -336,14 +336,20 @@ impl HostOptions {
     ) -> Result<Host, Error> {
         check_settings(&self.settings)?;
         let limit = self.settings.max_set_aside;
+        // A replica on a new log has a new id, which no election counts until a leader registers it.
+        let log = log.create_by_default();
         let opening = tokio::task::spawn_blocking(move || open_log(&disk, log, limit));
         self.start(opening.await.map_err(Error::invalid)??, addresses).await
     }
 
-    /// Starts the host with these options, like [`Host::start`].
+    /// Starts the host on a log that the application has opened, and may use too, except for the
+    /// host's groups. A host is safe on a new log, so unless the log has Raft groups of your own,
+    /// open it with [`RaftOptions::first_start`] at every start.
     ///
     /// # Errors
-    /// As [`Host::start`]; also [`Error::Invalid`] for an option that is out of range.
+    /// [`Error::Invalid`] if the log has no member id, an id or address appears twice, this member
+    /// is not listed or cannot listen on its address, its identity file cannot be read, or an
+    /// option is out of range.
     pub async fn start(
         self,
         log: RaftLog,
@@ -400,21 +406,22 @@ impl HostOptions {
 }
 
 impl Host {
-    /// Starts a host with the default [options](HostOptions), inside a tokio runtime. Its member id
-    /// is that of the log ([`RaftOptions::node_id`]).
+    /// Opens the log in `dir`, and starts a host on it with the default [options](HostOptions),
+    /// inside a tokio runtime. Its member id is that of the log ([`RaftOptions::node_id`]).
     /// `addresses` lists the known members, including this one, which listens on its address.
     ///
-    /// The host purges the log, which frees the segments that no group needs. The application may
-    /// use the log too, except for the host's groups.
+    /// A missing log is created. That needs no declaration, because a replica on a new log does not
+    /// vote until its group has admitted it. The host purges the log, which frees the segments that
+    /// no group needs.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the log has no member id, an id or address appears twice, this member
-    /// is not listed or cannot listen on its address, or its identity file cannot be read.
+    /// As [`HostOptions::start_in`].
     pub async fn start(
-        log: RaftLog,
+        dir: impl AsRef<Path>,
+        log: RaftOptions,
         addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
     ) -> Result<Host, Error> {
-        HostOptions::new().start(log, addresses).await
+        HostOptions::new().start_in(dir, log, addresses).await
     }
 }
 

@@ -24,8 +24,7 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // Run this on three machines, each with its own id. Every start is the same.
 //! let addresses = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
-//! let log = RaftOptions::new().node_id(1).open("/var/lib/counter")?;
-//! let host = Host::start(log, addresses).await?;
+//! let host = Host::start("/var/lib/counter", RaftOptions::new().node_id(1), addresses).await?;
 //! let counter = host.open(1, Counter::default()).await?;
 //! if std::env::args().any(|arg| arg == "--init") {
 //!     host.init(1, [1, 2, 3]).await?;                    // once, when all three are up

@@ -27,7 +27,6 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
-use seawall::Options;
 use seawall::raft::RaftOptions;
 use seawall_replica::{Error, Host, HostOptions, Replica, Status, Tls};
 
@@ -107,8 +106,7 @@ async fn remove_member(State(queue): Queue, Path(id): Path<u64>) -> Result<(), H
 async fn start(args: &Args) -> Fallible<(Host, Replica<Database>)> {
     let id = args.id;
     let dir = format!("jobs-{}", args.id);
-    let wal = Options::new().create_if_missing(args.is_first_start != Some(false));
-    let log = RaftOptions::new().node_id(id).wal(wal);
+    let log = RaftOptions::new().node_id(id).first_start(args.is_first_start != Some(false));
     let mut options = HostOptions::new().cluster_name("jobs").snapshots_on_demand(true);
     if let Some(dir) = &args.tls {
         let read = |name: &str| {

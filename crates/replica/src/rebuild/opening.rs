@@ -36,7 +36,7 @@ pub(crate) fn open_log(disk: &Arc<dyn Disk>, options: RaftOptions, limit: u64) -
             }
             options.clone()
         }
-        Phase::Moving(_) | Phase::Creating(_) => for_owner()?.create_if_missing(),
+        Phase::Moving(_) | Phase::Creating(_) => for_owner()?.first_start(true),
     };
     match retry_unreadable(|| first.clone().open_on(Arc::clone(disk)), is_unreadable) {
         Err(corrupt) if (is_corruption(&corrupt) || is_unreadable(&corrupt)) && limit > 0 => {
@@ -46,7 +46,7 @@ pub(crate) fn open_log(disk: &Arc<dyn Disk>, options: RaftOptions, limit: u64) -
             let refusal =
                 |why| Error::invalid(format!("{corrupt}. The log is not rebuilt from peers, because {why}"));
             set_aside(disk, limit).map_err(refusal)?;
-            Ok(options.create_if_missing().open_on(Arc::clone(disk))?)
+            Ok(options.first_start(true).open_on(Arc::clone(disk))?)
         }
         opened => Ok(opened?),
     }
