@@ -102,6 +102,7 @@ pub(crate) fn parse(words: impl Iterator<Item = String>) -> Fallible<Command> {
         peers,
         members,
         init: options.contains_key("--init"),
+        first_start: false,
         data: need("--data")?.into(),
         standby: None,
         compress: false,

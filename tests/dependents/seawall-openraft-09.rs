@@ -4,13 +4,13 @@ use std::io::Cursor;
 
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId};
-use seawall_openraft::Log;
+use seawall_openraft::{Log, LogOptions};
 
 openraft::declare_raft_types!(pub Types: D = String, R = String);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let log = Log::open_async("log").await?;
+    let log = LogOptions::new().node_id(1).first_start(true).open_async("log").await?;
     let log_id = LogId::new(CommittedLeaderId::new(1, 1), 0);
     let entry = Entry { log_id, payload: EntryPayload::Normal("hello".to_owned()) };
     log.group::<Types>(7).await?.blocking_append([entry]).await?;

@@ -23,6 +23,32 @@ pub enum Error {
     #[error(transparent)]
     Log(groups::Error),
 
+    /// The directory is missing or holds no log, and no first start was declared.
+    #[error(
+        "{} holds no Raft log. If this member has run before, check the path and that its volume is mounted: it \
+         must not start without its vote and entries. Only at its first start, set `LogOptions::first_start`",
+        dir.display()
+    )]
+    NoLog {
+        /// The directory.
+        dir: PathBuf,
+    },
+
+    /// The log lacks the group, and no first start was declared.
+    #[error(
+        "the log has no group {group}. If this member has run before, check the group's id and the log's path: it \
+         must not start without its vote and entries. Only at its first start, set `LogOptions::first_start`, or \
+         call `log.first_start().group(..)`"
+    )]
+    NoGroup {
+        /// The group.
+        group: u64,
+    },
+
+    /// A first start was declared without a node id.
+    #[error("a first start needs `LogOptions::node_id`, so that no other member can start on this directory")]
+    NoNodeId,
+
     /// Another [`GroupStore`](crate::GroupStore) writes the group.
     #[error("group {group} is in use: shut its `Raft` down and drop its store first")]
     InUse {

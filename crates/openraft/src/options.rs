@@ -3,6 +3,7 @@
 use seawall::Options;
 use seawall::groups::GroupOptions;
 
+use crate::error::{Error, Result};
 use crate::threads::Threads;
 
 /// Default limit on the bytes that openraft reads at once.
@@ -15,6 +16,7 @@ const PURGE: u64 = 64 << 20;
 #[derive(Clone, Debug)]
 pub struct LogOptions {
     node_id: Option<u64>,
+    first_start: Option<bool>,
     wal: Options,
     groups: GroupOptions,
     stores: StoreOptions,
@@ -33,6 +35,7 @@ impl Default for LogOptions {
     fn default() -> Self {
         LogOptions {
             node_id: None,
+            first_start: None,
             wal: Options::new(),
             groups: GroupOptions::new().purge_in_background(PURGE),
             stores: StoreOptions { read_bytes: READ, sync_committed: false },
@@ -49,13 +52,27 @@ impl LogOptions {
 
     /// The id of the node that owns this directory. The first id given is pinned to the directory,
     /// and opening it as another node is then an error. A member that started on another member's
-    /// log would vote in its name.
+    /// log would vote in its name. A first start needs this option, because openraft does not tell
+    /// its store the id.
     ///
     /// An application whose node ids are not numbers passes a number derived from them, such as a
     /// hash.
     #[must_use]
     pub fn node_id(mut self, id: u64) -> Self {
         self.node_id = Some(id);
+        self
+    }
+
+    /// Declares that this is the node's first start, so that the open creates a missing log, and
+    /// [`Log::group`](crate::Log::group) a missing group. By default both fail instead, because a
+    /// member that starts on an unmounted volume would vote without its earlier vote and entries.
+    ///
+    /// Take the value from the operator, for example from a flag `--init`. An existing log or group
+    /// is opened as it is, so an interrupted first start can be repeated. This option sets
+    /// [`Options::create_if_missing`].
+    #[must_use]
+    pub fn first_start(mut self, yes: bool) -> Self {
+        self.first_start = Some(yes);
         self
     }
 
@@ -111,13 +128,26 @@ impl LogOptions {
         self
     }
 
-    /// Splits these options into those of the group log, its thread pool, and those of the stores.
-    pub(crate) fn into_parts(self) -> (GroupOptions, Threads, StoreOptions) {
-        let threads = Threads::new(self.wal.has_threads());
-        let wal = match self.node_id {
-            Some(id) => self.wal.owner(id),
-            None => self.wal,
+    pub(crate) fn into_parts(self) -> Result<Parts> {
+        let wal = match self.first_start {
+            Some(yes) => self.wal.create_if_missing(yes),
+            None => self.wal.create_by_default(false),
         };
-        (self.groups.wal(wal), threads, self.stores)
+        let is_first_start = wal.creates();
+        let wal = match self.node_id {
+            Some(id) => wal.owner(id),
+            None if is_first_start => return Err(Error::NoNodeId),
+            None => wal,
+        };
+        let threads = Threads::new(wal.has_threads());
+        Ok(Parts { groups: self.groups.wal(wal), threads, stores: self.stores, is_first_start })
     }
+}
+
+/// The options, split by the part of a log that uses them.
+pub(crate) struct Parts {
+    pub(crate) groups: GroupOptions,
+    pub(crate) threads: Threads,
+    pub(crate) stores: StoreOptions,
+    pub(crate) is_first_start: bool,
 }

@@ -28,11 +28,12 @@ use crate::version::{
 
 impl Log {
     /// Returns openraft's log store for this group, to be passed to `Raft::new`. A missing group is
-    /// created, which waits only if the log is under backpressure.
+    /// created only at a [first start](crate::LogOptions::first_start). The creation waits only if
+    /// the log is under backpressure, and is durable with the next write or [`Log::sync`].
     ///
     /// # Errors
-    /// [`Error::InUse`] while there is another store of the group; [`Error::OtherCodec`];
-    /// [`Error::NotOpenraft`]; [`Error::Log`].
+    /// [`Error::NoGroup`]; [`Error::InUse`] while there is another store of the group;
+    /// [`Error::OtherCodec`]; [`Error::NotOpenraft`]; [`Error::Log`].
     pub async fn group<C: RaftTypeConfig>(&self, id: u64) -> Result<GroupStore<C>> {
         self.group_with_codec(id).await
     }

@@ -20,11 +20,12 @@ pub fn usage(name: &str) -> String {
       run the crash test: four processes under load, with kills and membership changes
         --data DIR      where the nodes keep their logs and states; kept afterwards (default: a temporary directory)
         --fault FAULT   inject a bug that the test must detect: stale-reads or early-answers
-  {name} --id N --listen ADDR --peers 1=ADDR,2=ADDR,... --data DIR [--members 1,2,3] [--init] [--standby DIR] [--compress] [--fault FAULT]
+  {name} --id N --listen ADDR --peers 1=ADDR,2=ADDR,... --data DIR [--members 1,2,3] [--init] [--first-start] [--standby DIR] [--compress] [--fault FAULT]
       one node
         --peers         the address of every current or future member
         --members       the initial members, identical on each; without it, the node waits to be added
         --init          found the groups of `seawall-replica`: only at the first start of the member with the lowest id
+        --first-start   create the log of an openraft node: only at the first start of each member
         --standby       a directory on another disk, for failover when the log's own disk stalls or fails
         --compress      always compress the log, even on a fast disk"
     )
@@ -54,6 +55,8 @@ pub struct NodeArgs {
     pub members: Vec<u64>,
     /// Whether this start founds the groups, on a node that is built on `seawall-replica`.
     pub init: bool,
+    /// Whether a node that is built on openraft may create its log and groups.
+    pub first_start: bool,
     /// The directory that the log fails over to when its disk stalls or fails.
     pub standby: Option<PathBuf>,
     /// The log always compresses what it writes.
@@ -85,7 +88,9 @@ pub fn parse(name: &str, mut words: impl Iterator<Item = String>) -> Fallible<Co
     while let Some(word) = words.next() {
         match word.as_str() {
             "--help" | "-h" => return Ok(Command::Help),
-            "--managed" | "--compress" | "--init" => drop(options.insert(word, String::new())),
+            "--managed" | "--compress" | "--init" | "--first-start" => {
+                drop(options.insert(word, String::new()))
+            }
             "--data" | "--fault" | "--id" | "--listen" | "--peers" | "--members" | "--standby" => {
                 let value = words.next().ok_or_else(|| format!("{word} needs a value\n{usage}"))?;
                 options.insert(word, value);
@@ -106,6 +111,7 @@ pub fn parse(name: &str, mut words: impl Iterator<Item = String>) -> Fallible<Co
         data: need("--data")?.into(),
         members: members.transpose()?.unwrap_or_default(),
         init: options.contains_key("--init"),
+        first_start: options.contains_key("--first-start"),
         standby: options.get("--standby").map(PathBuf::from),
         compress: options.contains_key("--compress"),
         fault,

@@ -69,14 +69,22 @@ impl Scenario {
         println!("{:>6.2} s  {what}", self.elapsed().as_secs_f64());
     }
 
-    /// Starts a node.
+    /// Starts a node. Only its first start gets `--first-start`.
     pub(crate) fn start(&mut self, id: u64) -> Fallible<()> {
-        self.cluster.start(id, self.args.get(&id).ok_or("no such node")?)
+        let args = self.next_args(id)?;
+        self.cluster.start(id, &args)
+    }
+
+    fn next_args(&mut self, id: u64) -> Fallible<Vec<String>> {
+        let later = self.args.get_mut(&id).ok_or("no such node")?;
+        let args = later.clone();
+        later.retain(|arg| arg != "--first-start");
+        Ok(args)
     }
 
     /// Starts the node that founds the groups. Its later starts must not do that again.
     pub(crate) fn start_founder(&mut self, id: u64) -> Fallible<()> {
-        let mut args = self.args.get(&id).ok_or("no such node")?.clone();
+        let mut args = self.next_args(id)?;
         args.push("--init".to_owned());
         self.cluster.start(id, &args)
     }

@@ -106,6 +106,7 @@ pub fn run(trial: &Trial, plan: &Plan) -> Fallible<bool> {
 /// The arguments of a node: the bug to inject, if any, and the members of a new cluster.
 fn node_args(id: u64, fault: Option<Fault>, plan: &Plan) -> Vec<String> {
     let mut args = plan.node_args.clone();
+    args.push("--first-start".to_owned());
     if let Some(fault) = fault {
         args.extend(["--fault".to_owned(), fault.name().to_owned()]);
     }

@@ -243,6 +243,10 @@ impl Cluster {
         if std::mem::take(&mut self.is_new) {
             command.arg("--init");
         }
+        // A kill may have interrupted the first start, which must then be declared again.
+        if self.kind == Kind::OpenraftKv {
+            command.arg("--first-start");
+        }
         if self.has_standbys {
             command.arg("--standby").arg(self.standby_of(id));
         }

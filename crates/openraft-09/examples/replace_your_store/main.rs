@@ -17,8 +17,9 @@ async fn in_memory() -> Result<u64, Failure> {
     visit(start(memory::LogStore::default(), Visits::default()).await?).await
 }
 
-async fn on_seawall(dir: &Path) -> Result<u64, Failure> {
-    let log = LogOptions::new().node_id(1).open_async(dir).await?;
+/// A real service takes `is_first_start` from its operator, for example from a flag `--init`.
+async fn on_seawall(dir: &Path, is_first_start: bool) -> Result<u64, Failure> {
+    let log = LogOptions::new().node_id(1).first_start(is_first_start).open_async(dir).await?;
     let store = log.group(1).await?;
     let machine = store.durable_snapshots(Visits::default()).await?;
     let visits = visit(start(store, machine).await?).await?;
@@ -31,7 +32,7 @@ async fn main() -> Result<(), Failure> {
     let dir = tempfile::tempdir()?;
     for start in 1..=3 {
         let memory = in_memory().await?;
-        let seawall = on_seawall(dir.path()).await?;
+        let seawall = on_seawall(dir.path(), start == 1).await?;
         println!("start {start}: visit {memory} in memory, visit {seawall} on Seawall");
     }
     Ok(())

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use seawall::groups::{self, Group, GroupLog, Position, State, WriteBatch};
+use seawall::groups::{self, Group, GroupLog, GroupOptions, Position, State, WriteBatch};
 use seawall::io::Disk;
 use seawall::repair::DropMarks;
 use seawall::{Flush, Health};
 
 use crate::error::{Error, Result};
-use crate::options::{LogOptions, StoreOptions};
+use crate::options::{LogOptions, Parts, StoreOptions};
 use crate::raw::{CODEC, PROTOCOL, RawLog, SNAPSHOT, UNFINISHED};
 use crate::snapshots::{SnapshotStore, snapshot_group};
 use crate::threads::{Threads, on_own_thread};
@@ -37,6 +37,8 @@ pub struct Log {
     /// then shares its snapshot store with the state machine of the group's next `Raft`.
     snapshots: Arc<Mutex<HashMap<u64, Weak<SnapshotStore>>>>,
     stores: StoreOptions,
+    /// Whether this handle creates missing groups.
+    is_first_start: bool,
     drop_marks: Arc<DropMarks>,
 }
 
@@ -76,13 +78,30 @@ fn kind_of(group: &Group) -> Result<String> {
 }
 
 impl Log {
-    fn new(groups: GroupLog, threads: Threads, stores: StoreOptions) -> Result<Log> {
+    fn new(options: LogOptions, open: impl FnOnce(GroupOptions) -> groups::Result<GroupLog>) -> Result<Log> {
+        let Parts { groups, threads, stores, is_first_start } = options.into_parts()?;
+        let opened = open(groups);
+        if let Err(groups::Error::Log(e)) = &opened
+            && let Some(dir) = e.missing_log()
+            && !is_first_start
+        {
+            return Err(Error::NoLog { dir: dir.to_owned() });
+        }
+        let groups = opened?;
         let drop_marks = Arc::new(DropMarks::read(groups.wal().disk())?);
-        Ok(Log { groups, threads, leased: Leased::default(), snapshots: Arc::default(), stores, drop_marks })
+        Ok(Log {
+            groups,
+            threads,
+            leased: Leased::default(),
+            snapshots: Arc::default(),
+            stores,
+            is_first_start,
+            drop_marks,
+        })
     }
 
-    /// Opens the log in this directory with the default options, creating it if it is missing. It
-    /// blocks; a task uses [`Log::open_async`].
+    /// Opens the existing log in this directory with the default options. It blocks; a task uses
+    /// [`Log::open_async`].
     ///
     /// # Errors
     /// As [`LogOptions::open`].
@@ -98,13 +117,22 @@ impl Log {
         LogOptions::new().open_async(dir).await
     }
 
-    /// Claims a group for one writer, creating it if it is missing. The creation needs no sync,
+    /// Returns a handle whose [`Log::group`] creates a missing group, as after
+    /// [`LogOptions::first_start`]. Use it when a running node founds or joins another group:
+    /// `log.first_start().group(id)`.
+    #[must_use]
+    pub fn first_start(&self) -> Log {
+        Log { is_first_start: true, ..self.clone() }
+    }
+
+    /// Claims a group for one writer, and creates it at a first start. The creation needs no sync,
     /// because every later acknowledged write follows it in the log.
     pub(crate) async fn raw(&self, id: u64, codec: &'static str) -> Result<(RawLog, WriterLease)> {
         let lease = WriterLease::take(&self.leased, id)?;
         let group = match self.groups.group(id) {
             Some(group) => group,
-            None => self.create(self.groups.batch(), id, PROTOCOL, codec).await?,
+            None if self.is_first_start => self.create(self.groups.batch(), id, PROTOCOL, codec).await?,
+            None => return Err(Error::NoGroup { group: id }),
         };
         Ok((self.checked(group, codec)?, lease))
     }
@@ -113,6 +141,9 @@ impl Log {
     pub(crate) fn raw_blocking(&self, id: u64, codec: &'static str) -> Result<(RawLog, WriterLease)> {
         let lease = WriterLease::take(&self.leased, id)?;
         if self.groups.group(id).is_none() {
+            if !self.is_first_start {
+                return Err(Error::NoGroup { group: id });
+            }
             let batch = self.creation(self.groups.batch(), id, PROTOCOL, codec)?;
             drop(self.groups.submit_with(batch, Flush::WithNext)?);
         }
@@ -278,14 +309,15 @@ impl Log {
 }
 
 impl LogOptions {
-    /// Opens the log in this directory, creating it if it is missing. It blocks during recovery; a
-    /// task uses [`LogOptions::open_async`].
+    /// Opens the log in this directory. It creates a missing one only at a
+    /// [first start](LogOptions::first_start). It blocks during recovery; a task uses
+    /// [`LogOptions::open_async`].
     ///
     /// # Errors
-    /// As [`GroupOptions::open`](seawall::groups::GroupOptions::open).
+    /// [`Error::NoLog`]; [`Error::NoNodeId`]; otherwise as
+    /// [`GroupOptions::open`](seawall::groups::GroupOptions::open).
     pub fn open(self, dir: impl AsRef<Path>) -> Result<Log> {
-        let (groups, threads, stores) = self.into_parts();
-        Log::new(groups.open(dir)?, threads, stores)
+        Log::new(self, |groups| groups.open(dir))
     }
 
     /// Like [`LogOptions::open`], but opens the log on another thread.
@@ -306,7 +338,6 @@ impl LogOptions {
     /// # Errors
     /// As [`LogOptions::open`].
     pub fn open_on(self, disk: Arc<dyn Disk>) -> Result<Log> {
-        let (groups, threads, stores) = self.into_parts();
-        Log::new(groups.open_on(disk)?, threads, stores)
+        Log::new(self, |groups| groups.open_on(disk))
     }
 }

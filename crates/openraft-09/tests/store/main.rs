@@ -12,6 +12,8 @@ mod copy;
 mod crashes;
 #[path = "../../../openraft/tests/store/dropped.rs"]
 mod dropped;
+#[path = "../../../openraft/tests/store/first_start.rs"]
+mod first_start;
 mod guide;
 mod isolated;
 #[path = "../../../openraft/tests/store/migrate.rs"]

@@ -69,13 +69,15 @@ pub(crate) fn run(args: NodeArgs) -> Fallible<()> {
 async fn serve(args: NodeArgs) -> Fallible<()> {
     std::fs::create_dir_all(&args.data)?;
     let begun = Instant::now();
-    let options = LogOptions::new().node_id(args.id).wal(args.log_options());
+    let options = LogOptions::new().node_id(args.id).first_start(args.first_start).wal(args.log_options());
     let log = options.purge_in_background(SEGMENT).open_async(args.data.join("log")).await?;
     let recovered = begun.elapsed();
     let mut members = BTreeMap::new();
     for group in GROUPS {
         members.insert(group, start(&args, &log, group).await?);
     }
+    // The next start needs the groups, even if none of them has voted by then.
+    log.sync().await?;
     let ends = members.values().map(|member| {
         let raft = member.raft.clone();
         Box::pin(async move { raft.wait(None).metrics(|now| now.running_state.is_err(), "its end").await })

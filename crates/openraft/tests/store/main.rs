@@ -11,6 +11,7 @@ mod crashes;
 mod disk;
 mod dropped;
 mod encodings;
+mod first_start;
 mod golden_files;
 mod isolated;
 mod migrate;
