@@ -489,6 +489,12 @@ impl GroupContents {
         }
     }
 
+    /// The value of one of the group's keys.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn key(&self, key: &[u8]) -> Option<&[u8]> {
+        self.keys.get(key).map(|stored| stored.value)
+    }
+
     /// The LSN of the group's newest State record.
     pub(crate) fn state_lsn(&self) -> Lsn {
         self.record.map_or(Lsn::ZERO, |record| record.lsn)

@@ -584,6 +584,11 @@ impl WriteBatch {
 
     fn stage_entries(&mut self, nth: usize, entries: &[Entry]) -> Result<()> {
         let Some(first) = entries.first() else { return Ok(()) };
+        let deferred = self.shared.deferred_member_ids();
+        if deferred.has_any() {
+            let group = self.groups.id_at(nth)?;
+            deferred.stage_into(&mut self.groups, group)?;
+        }
         let mut appender = self.groups.append_to(nth, first.index)?;
         for entry in entries {
             entry::push(&mut appender, entry)?;
@@ -592,6 +597,14 @@ impl WriteBatch {
     }
 
     fn stage_hard(&mut self, group: u64, hard: Hard) -> Result<()> {
+        if self.shared.deferred_member_ids().has_any() {
+            // A commit index alone may have to use the reserve, which a key would prevent.
+            let nth = self.groups.existing(group)?;
+            let before = state_fields::fixed_of(self.groups.before(nth)?.state()).hard;
+            if (before.term, before.vote) != (hard.term, hard.vote) {
+                self.shared.deferred_member_ids().stage_into(&mut self.groups, group)?;
+            }
+        }
         let value = state_fields::hard(&hard);
         Ok(self.groups.set(group, state_fields::HARD, value.at, &value.bytes)?)
     }

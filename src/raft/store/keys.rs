@@ -8,6 +8,9 @@ use crate::groups::{KeyScope, KeyValue, ScanOrder};
 use crate::raft::error::Error;
 use crate::raft::error::Result;
 
+/// The key with the id of the group's member, in a log without a node id.
+pub(super) const MEMBER_ID: &[u8] = b"\xff\xffseawall/id";
+
 /// The key in which a `ReadyLoop` keeps a group's recent members.
 pub(in crate::raft) const MEMBER_HISTORY: &[u8] = b"\xff\xffseawall/members";
 
@@ -15,7 +18,7 @@ pub(in crate::raft) const MEMBER_HISTORY: &[u8] = b"\xff\xffseawall/members";
 pub(in crate::raft) const LOSS_CLAIMS: &[u8] = b"\xff\xffseawall/claims";
 
 /// The keys that are hidden from applications.
-const RESERVED: [&[u8]; 2] = [MEMBER_HISTORY, LOSS_CLAIMS];
+const RESERVED: [&[u8]; 3] = [MEMBER_ID, MEMBER_HISTORY, LOSS_CLAIMS];
 
 impl RaftLog {
     /// The value of a key of a group, or of [`KeyScope::Log`]. It is read from memory, and includes

@@ -11,6 +11,7 @@
 //! | `in_progress_file`, `raft_engine_files` | the directories that an open refuses |
 //! | `dropped_groups` | the mark of a group that is created again after a repair has dropped it |
 //! | `batch`, `validate_batch`, `submit_async` | `WriteBatch`, its validation, and async submission |
+//! | `member_id` | the member that each group belongs to |
 //! | `keys` | reading the application's keys |
 //! | `storage`, `safe_storage` | `GroupStorage`, and a wrapper that keeps raft from panicking |
 //! | `written_entries` | the entries that a driver keeps in memory until it applies them |
@@ -27,6 +28,7 @@ pub(super) mod dropped_groups;
 pub(super) mod in_progress_file;
 pub(super) mod keys;
 pub(super) mod log;
+pub(super) mod member_id;
 pub(super) mod only_voter;
 pub(super) mod options;
 pub(super) mod raft_engine_files;

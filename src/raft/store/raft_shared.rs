@@ -11,6 +11,7 @@ use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
 
 use super::async_fetch::Fetcher;
 use super::codec::state_fields;
+use super::member_id::{DeferredMemberIds, check_member};
 use super::options::RaftOptions;
 use super::snapshot::backup_lock::{FrozenReferences, References};
 use super::snapshot::provider::Providers;
@@ -44,6 +45,7 @@ struct Files {
     /// The groups that currently have a `Node` or a `ReadyLoop`. A loop shares the index of the
     /// last entry that it has handed out.
     driven: Mutex<HashMap<u64, Option<Arc<AtomicU64>>>>,
+    deferred_member_ids: DeferredMemberIds,
     providers: Providers,
     drop_marks: Mutex<DropMarks>,
     /// The snapshots that a migration has copied since the log was opened, by group.
@@ -116,6 +118,12 @@ impl RaftShared {
             {
                 return Err(e);
             }
+            // The open is about to record this node id, which would overrule the groups' own ids.
+            if let (None, Some(node)) = (log.owner(), groups.below().expected_owner())
+                && let Some(e) = all.find(|id, group| check_member(id, group, node).err()).into_iter().next()
+            {
+                return Err(e);
+            }
             let snapshots = Arc::new(SnapshotDir::beside(log, chunk)?);
             // Snapshot files are not verified here. A missing or corrupt one affects only its
             // group, and is reported when it is read.
@@ -142,6 +150,7 @@ impl RaftShared {
             snapshots,
             references,
             driven,
+            deferred_member_ids: DeferredMemberIds::default(),
             providers: options.providers(),
             drop_marks: Mutex::new(DropMarks::read(log.wal().disk())?),
             migrated: Mutex::default(),
@@ -216,6 +225,11 @@ impl RaftShared {
     /// Whether more than one group has a driver.
     pub(crate) fn drives_many(&self) -> bool {
         self.files.driven.lock().len() > 1
+    }
+
+    #[inline]
+    pub(super) fn deferred_member_ids(&self) -> &DeferredMemberIds {
+        &self.files.deferred_member_ids
     }
 
     pub(crate) fn providers(&self) -> &Providers {

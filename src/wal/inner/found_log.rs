@@ -16,6 +16,7 @@ use crate::wal::segment::{Record, SegmentReader};
 pub(crate) struct FoundLog {
     disk: Arc<dyn Disk>,
     uuid: LogUuid,
+    owner: Option<u64>,
     segments: Vec<SegmentReader>,
     corrupt: Vec<CorruptBlock>,
     keys: Keys,
@@ -31,6 +32,7 @@ impl FoundLog {
         FoundLog {
             disk: Arc::clone(disk),
             uuid,
+            owner: opened.superblock.content().owner,
             segments: segments.collect(),
             corrupt: opened.corrupt.clone(),
             keys: options.keys().clone(),
@@ -48,6 +50,12 @@ impl FoundLog {
     #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn uuid(&self) -> LogUuid {
         self.uuid
+    }
+
+    /// The owner that the log has recorded before this open.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn owner(&self) -> Option<u64> {
+        self.owner
     }
 
     /// The encryption keys that the log is opened with.

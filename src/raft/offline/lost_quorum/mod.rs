@@ -70,6 +70,7 @@ use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProble
 use crate::io::Disk;
 use crate::raft::error::Error;
 use crate::raft::store::log::RaftLog;
+use crate::raft::store::member_id::{check_member, stored_member};
 use crate::raft::store::options::RaftOptions;
 use crate::repair::{OfflineLog, Repaired};
 use crate::{LogView, SegmentReader};
@@ -135,7 +136,11 @@ impl Survey {
         let mut replicas = BTreeMap::new();
         for (id, contents) in groups.contents() {
             if only.as_ref().is_none_or(|only| only.contains(&id)) {
-                replicas.insert(id, Replica::of(id, contents, &view, node, directory)?);
+                if let (None, Some(node)) = (view.owner(), node) {
+                    check_member(id, contents, node)?;
+                }
+                let member = node.or(stored_member(id, contents)?);
+                replicas.insert(id, Replica::of(id, contents, &view, member, directory)?);
             }
         }
         Ok(Survey { disk: Arc::clone(disk), options: options.clone(), view, node, only, replicas })

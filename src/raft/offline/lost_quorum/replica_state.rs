@@ -24,7 +24,8 @@ pub(super) const RECOVERY_CONTEXT: &str = "recovery from";
 pub struct Replica {
     /// The group.
     pub group: u64,
-    /// The node that the directory is pinned to, or else the node in the options.
+    /// The node that the directory is pinned to, or else the node in the options, or else the
+    /// member id that the group has stored.
     pub node: Option<u64>,
     /// The replica's stored Raft state.
     pub state: Recovered,
