@@ -92,21 +92,11 @@ fn invalid_configs() -> Vec<Met> {
 }
 
 fn wrong_directory() -> Vec<Met> {
-    let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().open(dir.path()).unwrap();
-    let storage = log.create_group(GROUP, ConfState::from((vec![1], vec![]))).unwrap();
-    vec![
-        met(
-            started(NodeConfig::new(2)),
-            "group 7: node 2 was started over a directory that belongs to node 1. Pin the id with `RaftOptions::node_id` \
-             and check which directory this process was given",
-        ),
-        met(
-            Node::new(NodeConfig::new(1), storage).unwrap_err(),
-            "group 7: node 1 was started over a directory that is not pinned to any node. Pin the id \
-             with `RaftOptions::node_id` and check which directory this process was given",
-        ),
-    ]
+    vec![met(
+        started(NodeConfig::new(2)),
+        "group 7 cannot be started: this member's id is 2, but the data belongs to member 1: check the id and the \
+         directory. A member must not start on a copy of another member's directory",
+    )]
 }
 
 fn group_already_driven() -> Vec<Met> {

@@ -245,20 +245,11 @@ fn node_id_zero_is_refused() {
 fn directory_of_other_node_is_refused() {
     let mut one = Member::new(1, &[1, 2], &[]);
     let wrong = one.start(NodeConfig::new(2));
-    assert!(matches!(wrong, Err(NodeError::WrongDirectory { configured: 2, log: Some(1), .. })), "{wrong:?}");
+    assert!(matches!(wrong, Err(NodeError::Storage(seawall::raft::Error::CannotStart { .. }))), "{wrong:?}");
 
     let dir = tempfile::tempdir().unwrap();
     drop(open_log(1, dir.path(), &Default::default(), SMALL));
     assert!(RaftOptions::new().node_id(2).open(dir.path()).is_err());
-}
-
-#[test]
-fn unpinned_directory_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().open(dir.path()).unwrap();
-    let storage = log.create_group(GROUP, ConfState::from((vec![1], vec![]))).unwrap();
-    let wrong = Node::new(NodeConfig::new(1), storage);
-    assert!(matches!(wrong, Err(NodeError::WrongDirectory { configured: 1, log: None, .. })));
 }
 
 #[test]

@@ -71,8 +71,7 @@ pub(super) struct SnapshotLimits {
 }
 
 impl NodeConfig {
-    /// The configuration of the node with this id, which must be the one that the log's directory
-    /// is pinned to.
+    /// The configuration of the node with this id, which must be the same at every start.
     ///
     /// Defaults: elections after 10 to 20 ticks, a heartbeat each tick, pre-vote and check-quorum
     /// on.

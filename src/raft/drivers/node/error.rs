@@ -27,21 +27,6 @@ pub enum NodeError {
         what: String,
     },
 
-    /// The directory does not belong to this node.
-    #[error(
-        "group {group}: node {configured} was started over a directory that {}. Pin the id with \
-         `RaftOptions::node_id` and check which directory this process was given",
-        log.map_or_else(|| "is not pinned to any node".to_owned(), |id| format!("belongs to node {id}"))
-    )]
-    WrongDirectory {
-        /// The group.
-        group: u64,
-        /// The id in the configuration.
-        configured: u64,
-        /// The id that the directory is pinned to.
-        log: Option<u64>,
-    },
-
     /// Another node in this process is already driving the group.
     #[error("group {group}: another node is already driving it. Drop that node first, or use it")]
     AlreadyDriven {

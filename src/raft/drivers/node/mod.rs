@@ -175,17 +175,15 @@ impl Node {
     /// members (`ConfState::default()`), and waits for a snapshot that includes it.
     ///
     /// # Errors
-    /// [`NodeError::InvalidConfig`], [`NodeError::WrongDirectory`], [`NodeError::AlreadyDriven`];
-    /// [`NodeError::Storage`] with the errors of [`GroupStorage::start_from`].
+    /// [`NodeError::InvalidConfig`], [`NodeError::AlreadyDriven`]; [`NodeError::Storage`] with
+    /// `CannotStart` for another member's group, or the errors of [`GroupStorage::start_from`].
     pub fn new(config: NodeConfig, storage: GroupStorage) -> NodeResult<Node> {
         storage.shared().check_opener()?;
         let group = storage.id();
         config.validate(group)?;
         let log = storage.log();
         let config = config.clamp_to_log(log.wal());
-        if log.node_id() != Some(config.id) {
-            return Err(NodeError::WrongDirectory { group, configured: config.id, log: log.node_id() });
-        }
+        storage.bind_member(config.id)?;
         let drive = storage.shared().drive(group).ok_or(NodeError::AlreadyDriven { group })?;
         let drive = drive.streaming_snapshots();
         let storage = if config.retains_entries { storage.retaining_entries() } else { storage };

@@ -18,9 +18,7 @@ pub(super) fn claim(config: &Config, storage: &GroupStorage) -> Result<Drive> {
         return Err(refuse(StartProblem::InvalidConfig { why: "election_tick is out of range".to_owned() }));
     }
     config.validate().map_err(|e| invalid_config(group, &e))?;
-    if let Some(owner) = storage.log().node_id().filter(|owner| *owner != config.id) {
-        return Err(refuse(StartProblem::OtherNode { configured: config.id, owner }));
-    }
+    storage.bind_member(config.id)?;
     unmark_new_member(storage, config.id)?;
     if storage.recovered().forgotten.is_some() {
         return Err(refuse(StartProblem::LostData));
