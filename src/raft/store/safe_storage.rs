@@ -47,7 +47,7 @@ use crate::raft::error::{Error, Result};
 ///
 /// # let dir = tempfile::tempdir()?;
 /// # let logger = slog::Logger::root(slog::Discard, slog::o!());
-/// let log = RaftOptions::new().node_id(1).open(dir.path())?;
+/// let log = RaftOptions::new().first_start(true).open(dir.path())?;
 /// let storage = log.create_group(7, ConfState::from((vec![1], vec![])))?;
 /// let mut raw = RawNode::new(&Config::new(1), SafeStorage::new(storage), &logger)?;
 /// log.remove_group(7)?;

@@ -102,7 +102,7 @@ fn only_a_declared_first_start_creates_the_log_and_the_group() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("log");
     let open = |group, members| RaftOptions::new().node_id(1).open_group(&dir, group, members);
-    assert!(matches!(open(GROUP, None), Err(Error::Log(_))) && !dir.exists());
+    assert!(matches!(open(GROUP, None), Err(Error::NoLog { .. })) && !dir.exists());
     open(GROUP, Some(conf(&[1]))).unwrap();
     assert_eq!(open(GROUP, Some(conf(&[1, 2]))).unwrap().conf_state(), conf(&[1]));
     assert_eq!(open(GROUP, None).unwrap().conf_state(), conf(&[1]));
