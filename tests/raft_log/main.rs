@@ -12,6 +12,7 @@ mod defaults;
 mod disk_totals;
 mod encryption;
 mod error_messages;
+mod first_start;
 mod full_disk;
 mod golden_files;
 mod keys;
