@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_newer_history_is_refused() {
-        let log = RaftOptions::new().open_on(Arc::new(SimDisk::new())).unwrap();
+        let log = RaftOptions::new().first_start(true).open_on(Arc::new(SimDisk::new())).unwrap();
         let storage = log.create_group(7, ConfState::from((vec![1], vec![]))).unwrap();
         let mut batch = log.batch();
         batch.put(7, MEMBER_HISTORY, &[VERSION + 1]).unwrap();

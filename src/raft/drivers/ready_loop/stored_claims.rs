@@ -95,7 +95,7 @@ mod tests {
             ReadyLoop::start(&Config::new(2), log.group(7).unwrap(), &logger).unwrap()
         };
         let disk = SimDisk::new();
-        let log = RaftOptions::new().open_on(Arc::new(disk.clone())).unwrap();
+        let log = RaftOptions::new().first_start(true).open_on(Arc::new(disk.clone())).unwrap();
         log.create_group(7, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
         let put = |key: u64| {
             let mut batch = log.batch();
