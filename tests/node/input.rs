@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry, Message, MessageType, Snapshot};
-use seawall::raft::{Node, NodeConfig, NodeError, RaftOptions};
+use seawall::raft::{NodeConfig, NodeError, RaftOptions};
 use seawall_test_support::node::{GROUP, Group, LARGE, Member, SMALL, SOON, change, open_log};
 use seawall_test_support::search::cases;
 
@@ -236,7 +236,7 @@ fn entry_above_batch_limit_is_refused() {
 #[test]
 fn node_id_zero_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    assert!(RaftOptions::new().node_id(0).open(dir.path()).is_err());
+    assert!(RaftOptions::new().first_start(true).node_id(0).open(dir.path()).is_err());
     let mut one = Member::new(1, &[1], &[]);
     assert!(matches!(one.start(NodeConfig::new(0)), Err(NodeError::InvalidConfig { .. })));
 }
@@ -249,7 +249,7 @@ fn directory_of_other_node_is_refused() {
 
     let dir = tempfile::tempdir().unwrap();
     drop(open_log(1, dir.path(), &Default::default(), SMALL));
-    assert!(RaftOptions::new().node_id(2).open(dir.path()).is_err());
+    assert!(RaftOptions::new().first_start(true).node_id(2).open(dir.path()).is_err());
 }
 
 #[test]

@@ -98,7 +98,8 @@ fn misused_ready_loops() -> Vec<Met> {
     vec![
         met(
             start(7, 2).map(drop).unwrap_err(),
-            "group 7 cannot be started: `Config::id` is 2, but the directory belongs to node 1: check both",
+            "group 7 cannot be started: this member's id is 2, but the data belongs to member 1: check the id and \
+             the directory. A member must not start on a copy of another member's directory",
         ),
         met(
             of_7.next(&mut raw_8).unwrap_err(),
@@ -241,7 +242,7 @@ fn corrupt_key() -> Vec<Met> {
 
 fn key_above_a_lowered_limit() -> Vec<Met> {
     let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().open(&dir).unwrap();
+    let log = RaftOptions::new().first_start(true).open(&dir).unwrap();
     log.create_group(7, conf(&[1])).unwrap();
     let mut batch = log.batch();
     batch.put(7, b"peers", &[1; 100_000]).unwrap();
@@ -482,7 +483,7 @@ fn interrupted_migration() -> Vec<Met> {
     std::fs::write(dir.path().join("migrating"), b"").unwrap();
     vec![met_in(
         dir.path(),
-        RaftOptions::new().open(dir.path()).unwrap_err(),
+        RaftOptions::new().first_start(true).open(dir.path()).unwrap_err(),
         "DIR: a migration into this log was interrupted, so its groups may be incomplete. Open it with \
          `RaftOptions::migrate`, which finishes the migration",
     )]
@@ -491,14 +492,22 @@ fn interrupted_migration() -> Vec<Met> {
 fn wrong_directory() -> Vec<Met> {
     let mut node = seasoned();
     let dir = node.dir.path().to_owned();
-    let locked = RaftOptions::new().open(&dir).unwrap_err();
+    let locked = RaftOptions::new().first_start(true).open(&dir).unwrap_err();
     node.close();
     let plain = tempfile::tempdir().unwrap();
+    let undeclared = seawall::raft::RaftLog::open(plain.path()).unwrap_err();
     seawall::Wal::open(plain.path()).unwrap().append(b"another program's").unwrap();
     vec![
         met_in(
             plain.path(),
-            RaftOptions::new().open(plain.path()).unwrap_err(),
+            undeclared,
+            "DIR holds no Raft log. If this member has run before, check the path and that its volume is mounted: it \
+             must not start without its votes and entries. Only at its first start, pass the initial members to \
+             `RaftOptions::open_group`, or set `RaftOptions::first_start`",
+        ),
+        met_in(
+            plain.path(),
+            RaftOptions::new().first_start(true).open(plain.path()).unwrap_err(),
             "DIR holds a log with records and no group: it is another program's; open it with `Wal`, or choose another \
              directory. If it is yours and is to have groups as well, see `allow_other_records`",
         ),
@@ -509,12 +518,12 @@ fn wrong_directory() -> Vec<Met> {
              is released once it has exited",
         ),
         met(
-            RaftOptions::new().node_id(0).open(&dir).unwrap_err(),
+            RaftOptions::new().first_start(true).node_id(0).open(&dir).unwrap_err(),
             "node id 0 is invalid: raft uses it for \"nobody\"; number the nodes from 1",
         ),
         met_in(
             &dir,
-            RaftOptions::new().node_id(2).open(&dir).unwrap_err(),
+            RaftOptions::new().first_start(true).node_id(2).open(&dir).unwrap_err(),
             "DIR belongs to owner 1, but was opened as owner 2. Check the directory and the identity \
              that the program was started with",
         ),
@@ -583,7 +592,7 @@ fn newer_snapshot_format() -> Vec<Met> {
 
 fn entry_too_large_to_reencrypt() -> Vec<Met> {
     let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
     log.create_group(7, conf(&[1])).unwrap();
     let mut large = entry(1, 1);
     large.data = vec![7; 20_000].into();
@@ -592,7 +601,8 @@ fn entry_too_large_to_reencrypt() -> Vec<Met> {
     log.commit(batch).unwrap();
     log.close().unwrap();
     let wal = Options::new().segment_size(16 << 10).encryption(with_keys(&[1]));
-    let refused = RaftOptions::new().wal(wal).open(dir.path()).unwrap().reencrypt().unwrap_err();
+    let refused =
+        RaftOptions::new().first_start(true).wal(wal).open(dir.path()).unwrap().reencrypt().unwrap_err();
     let Error::NotReencrypted { source, .. } = &refused else { panic!("{refused}") };
     let expected = format!(
         "group 7: entry 1 cannot be re-encrypted, and keeps its old key or its plain text. Reopen the log with \
@@ -614,7 +624,7 @@ fn missing_snapshot() -> Vec<Met> {
 fn failing_disk() -> Vec<Met> {
     let disk = SimDisk::new();
     let wal = Options::new().segment_size(SEGMENT).threads(false);
-    let log = RaftOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let log = RaftOptions::new().first_start(true).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
     log.create_group(7, conf(&[1])).unwrap();
     let segment =
         format!("DIR/{}", log.wal().segment_reader(log.wal().segments()[0].id).unwrap().file_name());
@@ -630,7 +640,7 @@ fn failing_disk() -> Vec<Met> {
 }
 
 fn missing_codec() -> Vec<Met> {
-    let with = |wal: Options| RaftOptions::new().wal(wal.segment_size(SEGMENT));
+    let with = |wal: Options| RaftOptions::new().first_start(true).wal(wal.segment_size(SEGMENT));
     let mut node = Node::with(with(Options::new().codec(xor(1))));
     node.create(7);
     node.close();

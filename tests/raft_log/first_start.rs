@@ -147,7 +147,8 @@ fn a_recovery_from_a_lost_quorum_knows_the_member() {
 
 #[test]
 fn groups_that_start_together_share_the_sync_of_their_ids() {
-    let log = RaftOptions::new().first_start(true).open_on(Arc::new(SimDisk::new())).unwrap();
+    let options = RaftOptions::new().first_start(true).wal(Options::new().threads(false));
+    let log = options.open_on(Arc::new(SimDisk::new())).unwrap();
     let mut batch = log.batch();
     (1..=10_000).for_each(|group| batch.create_group(group, &conf(&[1, 2, 3])).unwrap());
     log.commit(batch).unwrap();

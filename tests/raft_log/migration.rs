@@ -99,7 +99,7 @@ fn an_unmounted_volume_is_not_taken_for_a_first_start() {
     std::fs::create_dir(&dir).unwrap();
     refuse();
     assert!(!dir.join("superblock").exists());
-    options().open(&dir).unwrap().create_group(7, conf(&[1])).unwrap();
+    options().first_start(true).open(&dir).unwrap().create_group(7, conf(&[1])).unwrap();
     refuse();
 
     std::fs::remove_dir_all(&dir).unwrap();
@@ -123,7 +123,7 @@ fn a_crash_of_either_disk_leaves_no_usable_partial_copy() {
             let _interrupted = old.migrate(&disks[0], &disks[1]);
             let style = [CrashStyle::LoseAll, CrashStyle::KeepAll][n % 2];
             let [new, old_dir] = disks.each_ref().map(|disk| disk.crash(style));
-            match options().open_on(Arc::new(new.clone())) {
+            match options().first_start(true).open_on(Arc::new(new.clone())) {
                 Err(Error::MigrationUnfinished { .. }) => unfinished += 1,
                 Ok(log) if log.groups().is_empty() => {}
                 usable => {
@@ -483,7 +483,7 @@ fn a_crash_while_the_first_entry_is_restored_loses_nothing() {
 fn a_new_node_is_told_to_open_its_log() {
     let top = tempfile::tempdir().unwrap();
     let (empty, missing) = (top.path(), &*top.path().join("missing"));
-    let migrate = |dir, old_dir| options().first_start(false).migrate::<MemStorage>(dir, old_dir, &[]);
+    let migrate = |dir, old_dir| options().migrate::<MemStorage>(dir, old_dir, &[]);
     for dir in [missing, empty] {
         let refused = migrate(dir, missing).unwrap_err();
         assert!(refused.to_string().contains("calls `RaftOptions::open`"), "{refused}");
@@ -504,9 +504,9 @@ fn without_groups_and_without_a_record_no_log_is_created() {
     let mount_point = tempfile::tempdir().unwrap();
     let migrate = || options().migrate::<MemStorage>(&mount_point, &mount_point, &[]);
     let refused = migrate().unwrap_err();
-    assert!(matches!(refused, MigrationError::Storage(Error::Log(_))), "{refused}");
+    assert!(matches!(refused, MigrationError::Storage(Error::NoLog { .. })), "{refused}");
     assert!(!mount_point.path().join("superblock").exists());
-    options().open(&mount_point).unwrap().create_group(7, conf(&[1])).unwrap();
+    options().first_start(true).open(&mount_point).unwrap().create_group(7, conf(&[1])).unwrap();
     assert_eq!(migrate().unwrap().groups(), [7]);
 }
 
@@ -529,7 +529,7 @@ fn no_log_is_created_beside_the_files_of_raft_engine_by_accident() {
         disk.put(name, vec![1; len]);
         disk
     };
-    let open = |disk: &SimDisk| options().open_on(Arc::new(disk.clone()));
+    let open = |disk: &SimDisk| options().first_start(true).open_on(Arc::new(disk.clone()));
     for name in ["0000000000000007.raftlog", "0000000000000001.rewrite"] {
         let disk = with(name, 100);
         assert!(matches!(open(&disk), Err(Error::RaftEngineDirectory { .. })));
@@ -540,7 +540,13 @@ fn no_log_is_created_beside_the_files_of_raft_engine_by_accident() {
         drop(old.migrate(&disk, &disk).unwrap());
         old.assert_is_in(&open(&disk).unwrap());
         let disk = with(name, 100);
-        drop(options().allow_raft_engine_files(true).open_on(Arc::new(disk.clone())).unwrap());
+        drop(
+            options()
+                .first_start(true)
+                .allow_raft_engine_files(true)
+                .open_on(Arc::new(disk.clone()))
+                .unwrap(),
+        );
         open(&disk).unwrap();
     }
     open(&with("0000000000000001.raftlog", 69)).unwrap();

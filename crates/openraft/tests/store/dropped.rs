@@ -11,10 +11,19 @@ use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall_openraft::{Log, LogOptions};
 
-use crate::copy::{copy, open, other};
+use crate::copy::{copy, other};
 use crate::isolated::{self, Member, grants, heartbeat};
 use crate::support::Nodes;
 use crate::support::version::{Failure, StateMachine, Vote, append, entry, id, read_vote};
+
+/// Opens a log without a node id, as earlier releases created them.
+fn open(disk: &SimDisk) -> seawall_openraft::Result<Log> {
+    let options = Options::new().segment_size(64 << 10).threads(false).mmap(false);
+    if disk.files().is_empty() {
+        seawall::groups::GroupOptions::new().wal(options.clone()).open_on(Arc::new(disk.clone()))?.close()?;
+    }
+    Ok(LogOptions::new().wal(options).open_on(Arc::new(disk.clone()))?.first_start())
+}
 
 /// A log in which a repair has dropped group 1.
 async fn with_dropped_group() -> SimDisk {
@@ -44,7 +53,7 @@ async fn with_dropped_group() -> SimDisk {
 
 /// Whether the store of group 1 accepts the last of these votes, after the earlier ones.
 async fn saves(log: Log, is_founder: bool, votes: &[Vote]) -> bool {
-    let mut store = log.group::<Nodes>(1).await.unwrap();
+    let mut store = log.first_start().group::<Nodes>(1).await.unwrap();
     if is_founder {
         drop(append(&log, &mut store, vec![entry(id(0, 0, 0), "members".to_owned())]).await.unwrap());
     }
@@ -103,7 +112,7 @@ async fn an_only_voter_and_a_new_member_start_afresh() {
 async fn started(disk: &SimDisk, options: LogOptions, machine: StateMachine) -> (Log, Member) {
     let log = options.wal(Options::new().mmap(false)).open_on(Arc::new(disk.kill())).unwrap();
     let config = Config { enable_elect: false, ..Config::default() };
-    let member = isolated::start(1, config, log.group(1).await.unwrap(), machine).await;
+    let member = isolated::start(1, config, log.first_start().group(1).await.unwrap(), machine).await;
     (log, member)
 }
 

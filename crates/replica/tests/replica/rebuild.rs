@@ -256,10 +256,11 @@ async fn a_log_on_a_real_disk_is_rebuilt_although_it_must_not_be_created() {
     cluster.start(2, SimDisk::new()).await;
     let dir = tempfile::tempdir().unwrap();
     let start = async |is_first| {
-        let wal = seawall::Options::new().segment_size(256 << 10).create_if_missing(is_first);
+        let log =
+            log_options(Some(3)).first_start(is_first).wal(seawall::Options::new().segment_size(256 << 10));
         let options = HostOptions::new().timeout(Duration::from_secs(60)).snapshot_every(2);
         let options = options.transport(cluster.mesh.listen(&cluster.addresses[2].1));
-        options.start_in(dir.path(), log_options(Some(3)).wal(wal), cluster.addresses.clone()).await.unwrap()
+        options.start_in(dir.path(), log, cluster.addresses.clone()).await.unwrap()
     };
     let host = start(true).await;
     let replica = found(&host, GROUP, [1, 2, 3], Journal::default()).await;
