@@ -104,7 +104,7 @@ fn disk(dir: &Path) -> Arc<dyn Disk> {
 /// Without mappings, every read is a disk call that can be counted.
 fn options(keys: &[u8]) -> RaftOptions {
     let wal = Options::new().segment_size(16 << 10).threads(false).mmap(false).encryption(with_keys(keys));
-    RaftOptions::new().node_id(1).wal(wal).snapshot_chunk(4096).max_relocated_size(u64::MAX)
+    RaftOptions::new().first_start(true).node_id(1).wal(wal).snapshot_chunk(4096).max_relocated_size(u64::MAX)
 }
 
 fn fill(costs: &mut Costs, log: &RaftLog, shape: Shape) {

@@ -22,7 +22,13 @@ const PIECE: usize = 64 << 10;
 fn memory_is_bounded_by_chunk_size() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(1 << 20).threads(false);
-    let log = RaftOptions::new().node_id(1).wal(wal).snapshot_chunk(256 << 10).open(dir.path()).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(wal)
+        .snapshot_chunk(256 << 10)
+        .open(dir.path())
+        .unwrap();
     let group = log.create_group(1, conf(&[1])).unwrap();
     let mut batch = log.batch();
     batch.append(1, &[entry(1, 1)]).unwrap();

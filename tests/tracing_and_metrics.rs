@@ -230,7 +230,8 @@ fn one_call_sets_every_gauge_that_an_alert_needs() {
     assert_eq!(unset(recorded(|| groups.set_gauges(&[("log", "orders")])), " of orders"), [""; 0]);
     #[cfg(feature = "raft")]
     {
-        let raft = seawall::raft::RaftOptions::new().open_on(Arc::new(SimDisk::new())).unwrap();
+        let raft =
+            seawall::raft::RaftOptions::new().first_start(true).open_on(Arc::new(SimDisk::new())).unwrap();
         assert_eq!(unset(recorded(|| raft.set_gauges(&[])), ""), [""; 0]);
     }
 }

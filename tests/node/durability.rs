@@ -503,7 +503,7 @@ fn replay_backlog_is_bounded() {
 #[test]
 fn drive_all_commits_many_groups() {
     let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
     let mut nodes: Vec<Node> = (1..=50)
         .map(|group| {
             let storage = log.create_group(group, ConfState::from((vec![1], vec![]))).unwrap();

@@ -54,7 +54,7 @@ fn started(config: NodeConfig) -> NodeError {
 
 fn invalid_configs() -> Vec<Met> {
     let empty = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().node_id(1).open(empty.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(1).open(empty.path()).unwrap();
     let twice = log.create_group(GROUP, ConfState::from((vec![1, 1], vec![]))).unwrap();
     vec![
         met(

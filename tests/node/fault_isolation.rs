@@ -17,7 +17,7 @@ use seawall_test_support::node::{Group, SOON, two_learners};
 const GROUP: u64 = 7;
 
 fn options() -> RaftOptions {
-    RaftOptions::new().node_id(1).wal(Options::new().segment_size(64 << 10))
+    RaftOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(64 << 10))
 }
 
 fn open(disk: &SimDisk) -> RaftLog {

@@ -15,6 +15,7 @@ const REMOVAL: u64 = 2;
 
 fn start(id: u64, disk: &SimDisk) -> Node {
     let log = RaftOptions::new()
+        .first_start(true)
         .node_id(id)
         .wal(Options::new().threads(false))
         .open_on(Arc::new(disk.clone()))

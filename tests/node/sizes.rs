@@ -11,7 +11,8 @@ use seawall_test_support::node::GROUP;
 use seawall_test_support::raft::{conf, entry};
 
 fn node(id: u64, voters: &[u64], wal: Options) -> Node {
-    let options = RaftOptions::new().node_id(id).wal(wal.segment_size(64 << 10).threads(false));
+    let options =
+        RaftOptions::new().first_start(true).node_id(id).wal(wal.segment_size(64 << 10).threads(false));
     let log = options.open_on(Arc::new(SimDisk::new())).unwrap();
     Node::new(NodeConfig::new(id), log.create_group(GROUP, conf(voters)).unwrap()).unwrap()
 }

@@ -355,6 +355,7 @@ mod raft_layer {
         let dir = tempfile::tempdir().unwrap();
         let members = ConfState::from((vec![1], vec![]));
         let log = RaftOptions::new()
+            .first_start(true)
             .node_id(1)
             .wal(options().idle_marker(Duration::from_secs(600)))
             .purge_in_background(1 << 30)

@@ -105,7 +105,7 @@ fn a_raft_entry_across_a_reopen() {
     use raft::eraftpb::{ConfState, Entry};
 
     let dir = tempfile::tempdir().unwrap();
-    let log = seawall::raft::RaftOptions::new().wal(options()).open(dir.path()).unwrap();
+    let log = seawall::raft::RaftOptions::new().first_start(true).wal(options()).open(dir.path()).unwrap();
     let mut conf = ConfState::default();
     conf.voters = vec![1];
     let storage = log.create_group(1, conf).unwrap();

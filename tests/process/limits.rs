@@ -214,7 +214,7 @@ fn an_oversized_raft_entry_is_rejected_without_being_copied() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).wal(options()).open(dir.path()).unwrap();
     let mut conf = raft::eraftpb::ConfState::default();
     conf.voters = vec![1];
     let next = log.create_group(1, conf).unwrap().recovered().last_index + 1;
@@ -254,7 +254,7 @@ fn a_batch_of_checkpoints_needs_few_descriptors() {
         return;
     }
     let dir = seawall_test_support::gated_disk::quick_dir();
-    let log = RaftOptions::new().wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).wal(options()).open(dir.path()).unwrap();
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let mut batch = CheckpointBatch::new();
     for group in 1..=100 {

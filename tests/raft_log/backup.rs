@@ -191,7 +191,7 @@ fn full_target_is_cleaned_up() {
 
 #[test]
 fn declare_restored_includes_joining_members() {
-    let options = RaftOptions::new().node_id(1).wal(Options::new().threads(false));
+    let options = RaftOptions::new().first_start(true).node_id(1).wal(Options::new().threads(false));
     let log = options.open_on(Arc::new(SimDisk::new())).unwrap();
     for (group, voters) in [(1, &[1][..]), (2, &[1, 2, 3]), (3, &[])] {
         log.create_group(group, conf(voters)).unwrap();

@@ -16,7 +16,7 @@ use seawall_test_support::search;
 const SECRET: &[u8] = b"this is nobody's business";
 
 fn with(codec: Arc<dyn Codec>) -> RaftOptions {
-    RaftOptions::new().node_id(1).wal(Options::new().segment_size(64 << 10).codec(codec))
+    RaftOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(64 << 10).codec(codec))
 }
 
 fn secret_entry(index: u64, term: u64) -> Entry {
@@ -97,12 +97,14 @@ fn files_contain_no_plaintext() {
     node.close();
     assert!(!contains(node.dir.path(), SECRET));
     // Control: without a codec, the plaintext is in the files.
-    let mut plain = Node::with(RaftOptions::new().node_id(1).wal(Options::new().segment_size(64 << 10)));
+    let mut plain = Node::with(
+        RaftOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(64 << 10)),
+    );
     fill(plain.log());
     plain.close();
     assert!(contains(plain.dir.path(), SECRET));
 
-    let without = RaftOptions::new().open(node.dir.path()).unwrap_err();
+    let without = RaftOptions::new().first_start(true).open(node.dir.path()).unwrap_err();
     assert!(matches!(&without, Error::Log(seawall::Error::UnknownCodec { .. })), "{without}");
     let other = with(xor(0x78)).open(node.dir.path()).unwrap_err();
     assert!(matches!(&other, Error::Log(seawall::Error::Undecodable { .. })), "{other}");
@@ -115,7 +117,7 @@ fn files_contain_no_plaintext() {
 fn codec_is_required_even_if_open_decodes_nothing() {
     let options = |codec| {
         let wal = Options::new().segment_size(64 << 10).threads(false);
-        RaftOptions::new().node_id(1).wal(match codec {
+        RaftOptions::new().first_start(true).node_id(1).wal(match codec {
             Some(key) => wal.codec(xor(key)),
             None => wal,
         })
@@ -192,7 +194,7 @@ fn relocation_reencodes_with_current_codec() {
     let dir = tempfile::tempdir().unwrap();
     fill(&with(xor(4)).open(dir.path()).unwrap());
     let wal = Options::new().segment_size(64 << 10).codec(Arc::clone(&second)).decode_with(xor(4));
-    let log = RaftOptions::new().node_id(1).wal(wal).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(1).wal(wal).open(dir.path()).unwrap();
     check(&log);
     churn(&log, 401, 80, 20);
     drop(log);
@@ -238,7 +240,9 @@ fn sized(segment: u64) -> Options {
 /// writes to group 7 until the first segment is freed. Checks group 8, also after another reopen.
 fn relocate_under(before: Options, entries_of_8: &[Entry], after: Options) -> (tempfile::TempDir, RaftLog) {
     let dir = tempfile::tempdir().unwrap();
-    let open = |wal: &Options| RaftOptions::new().node_id(1).wal(wal.clone()).open(dir.path()).unwrap();
+    let open = |wal: &Options| {
+        RaftOptions::new().first_start(true).node_id(1).wal(wal.clone()).open(dir.path()).unwrap()
+    };
     let log = open(&before);
     for id in 7..=40 {
         log.create_group(id, conf(&[1, 2])).unwrap();
@@ -334,8 +338,14 @@ fn entry_above_lowered_limit_is_relocated() {
 fn entry_above_the_default_limit_is_relocated_and_read() {
     let dir = tempfile::tempdir().unwrap();
     let codec = Arc::new(seawall::Lz4);
-    let open =
-        |wal: Options| RaftOptions::new().node_id(1).wal(wal.codec(codec.clone())).open(dir.path()).unwrap();
+    let open = |wal: Options| {
+        RaftOptions::new()
+            .first_start(true)
+            .node_id(1)
+            .wal(wal.codec(codec.clone()))
+            .open(dir.path())
+            .unwrap()
+    };
     let raised = || sized(64 << 20).max_record_size(20 << 20);
     let log = open(raised());
     for id in [7, 8] {
@@ -358,7 +368,9 @@ fn entry_above_the_default_limit_is_relocated_and_read() {
 #[test]
 fn entry_larger_than_segment_blocks_purge() {
     let dir = tempfile::tempdir().unwrap();
-    let open = |segment: u64| RaftOptions::new().node_id(1).wal(sized(segment)).open(dir.path()).unwrap();
+    let open = |segment: u64| {
+        RaftOptions::new().first_start(true).node_id(1).wal(sized(segment)).open(dir.path()).unwrap()
+    };
     let log = open(64 << 10);
     for id in [7, 8] {
         log.create_group(id, conf(&[1, 2])).unwrap();

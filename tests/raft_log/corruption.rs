@@ -28,7 +28,12 @@ fn open(disk: &SimDisk) -> Result<RaftLog, Error> {
         .mmap(false)
         .threads(false)
         .idle_marker(Duration::from_secs(3600));
-    RaftOptions::new().node_id(1).wal(wal).snapshot_chunk(100).open_on(Arc::new(disk.clone()))
+    RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(wal)
+        .snapshot_chunk(100)
+        .open_on(Arc::new(disk.clone()))
 }
 
 fn append(log: &RaftLog, group: u64, from: u64, to: u64, term: u64) {

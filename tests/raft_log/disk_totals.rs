@@ -75,7 +75,11 @@ impl SnapshotProvider for NoSnapshots {
 
 fn raft_groups(groups: u64) {
     let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().snapshots_on_demand(Arc::new(NoSnapshots)).open(dir.path()).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .snapshots_on_demand(Arc::new(NoSnapshots))
+        .open(dir.path())
+        .unwrap();
     for first in (0..groups).step_by(1000) {
         let mut batch = log.batch();
         (first..groups.min(first + 1000)).for_each(|group| batch.create_group(group, &conf(&[1])).unwrap());

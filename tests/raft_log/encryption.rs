@@ -403,7 +403,12 @@ fn a_rotation_on_a_full_disk_loses_nothing_and_leaves_a_purge_possible() {
         let service = KeyService::of(&[1]);
         let open = |keys| {
             let wal = full_disk::simulated().encryption(keys);
-            RaftOptions::new().node_id(1).wal(wal).open_on(std::sync::Arc::new(disk.clone())).unwrap()
+            RaftOptions::new()
+                .first_start(true)
+                .node_id(1)
+                .wal(wal)
+                .open_on(std::sync::Arc::new(disk.clone()))
+                .unwrap()
         };
         let log = open(service.encryption.clone());
         full_disk::create(&log);

@@ -65,7 +65,10 @@ fn disk(dir: &Path) -> Arc<dyn Disk> {
 /// Options that differ from those the log was written with. Only its codecs must be known.
 fn other_options() -> RaftOptions {
     let wal = Options::new().segment_size(32 << 10);
-    RaftOptions::new().node_id(1).wal(codec::all().into_iter().fold(wal, Options::decode_with))
+    RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(codec::all().into_iter().fold(wal, Options::decode_with))
 }
 
 /// Verifies and opens the log, and renders the verdict and the contents.

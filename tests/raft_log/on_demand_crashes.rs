@@ -110,7 +110,11 @@ impl Service {
             .mmap(false)
             .threads(false)
             .idle_marker(Duration::from_secs(3600));
-        let options = RaftOptions::new().node_id(1).wal(wal).snapshots_on_demand(Arc::new(NoSnapshots));
+        let options = RaftOptions::new()
+            .first_start(true)
+            .node_id(1)
+            .wal(wal)
+            .snapshots_on_demand(Arc::new(NoSnapshots));
         let log = options.open_on(skip_sync::disk(disk))?;
         let machine = Machine::load(disk)?;
         if let Some(group) = log.group(GROUP) {
@@ -290,8 +294,10 @@ fn sweep(order: Order) -> Tally {
 /// Whether the state machine has a snapshot that the log does not have.
 fn needs_completion(found: &SimDisk) -> bool {
     let machine = Machine::load(found).unwrap();
-    let log =
-        RaftOptions::new().wal(Options::new().mmap(false).threads(false)).open_on(Arc::new(found.kill()));
+    let log = RaftOptions::new()
+        .first_start(true)
+        .wal(Options::new().mmap(false).threads(false))
+        .open_on(Arc::new(found.kill()));
     let group = log.ok().and_then(|log| log.group(GROUP));
     group.is_some_and(|group| group.recovered().last_index < machine.index)
 }

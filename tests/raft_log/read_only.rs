@@ -15,7 +15,7 @@ use seawall::{LogView, Options, verify_on};
 use seawall_test_support::watched_disk::WatchedDisk;
 
 fn options() -> RaftOptions {
-    RaftOptions::new().node_id(3).wal(Options::new().segment_size(32 << 10).threads(false))
+    RaftOptions::new().first_start(true).node_id(3).wal(Options::new().segment_size(32 << 10).threads(false))
 }
 
 /// Returns closed logs of one group, with and without a snapshot. Each comes with a disk wrapper

@@ -15,7 +15,12 @@ use seawall_test_support::raft::{Node, conf, entry, hard, snapshot, state_at};
 fn open(disk: &SimDisk) -> Result<RaftLog> {
     let wal = Options::new().segment_size(24 << 10).mmap(false).threads(false);
     let wal = wal.idle_marker(Duration::from_secs(3600));
-    RaftOptions::new().node_id(1).wal(wal).snapshot_chunk(1000).open_on(Arc::new(disk.clone()))
+    RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(wal)
+        .snapshot_chunk(1000)
+        .open_on(Arc::new(disk.clone()))
 }
 
 /// A group with twenty entries, all applied, and a snapshot at 10.

@@ -479,7 +479,11 @@ fn moved_snapshot_directory_is_detected() {
 fn emfile_makes_snapshot_temporarily_unavailable() {
     const TOO_MANY_FILES: i32 = 24;
     let disk = SimDisk::new();
-    let log = RaftOptions::new().wal(Options::new().threads(false)).open_on(Arc::new(disk.clone())).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .wal(Options::new().threads(false))
+        .open_on(Arc::new(disk.clone()))
+        .unwrap();
     let group = log.create_group(1, conf(&[1])).unwrap();
     let mut batch = log.batch();
     batch.install_snapshot(1, &snapshot(50, 2, &[1])).unwrap();

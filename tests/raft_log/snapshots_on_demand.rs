@@ -38,7 +38,7 @@ impl SnapshotProvider for Provider {
 
 fn open(dir: &Path, app: &Arc<Provider>) -> RaftLog {
     let provider = Arc::clone(app) as Arc<dyn SnapshotProvider>;
-    RaftOptions::new().node_id(1).snapshots_on_demand(provider).open(dir).unwrap()
+    RaftOptions::new().first_start(true).node_id(1).snapshots_on_demand(provider).open(dir).unwrap()
 }
 
 /// Group 7 with entries 1 to 20, committed, in term 2.
@@ -242,7 +242,7 @@ fn install_keeps_vote_of_same_term() {
 #[test]
 fn switching_snapshot_policy() {
     let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
     let group = filled(&log);
     let mut batch = log.batch();
     let refused = batch.set_durably_applied(7, 10, 2).unwrap_err();
@@ -267,7 +267,7 @@ fn switching_snapshot_policy() {
     drop(group);
     log.close().unwrap();
     drop(log);
-    let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
     let group = log.group(7).unwrap();
     assert_eq!(group.snapshot_policy(), SnapshotPolicy::OnDemand);
     let mut batch = log.batch();

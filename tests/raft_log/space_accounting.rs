@@ -30,7 +30,8 @@ fn submit(log: &RaftLog, group: u64, index: u64) -> Ticket {
 #[test]
 fn staged_bytes_count_as_pending() {
     let wal = Options::new().segment_size(64 << 10).threads(false).mmap(false);
-    let log = RaftOptions::new().node_id(1).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
+    let log =
+        RaftOptions::new().first_start(true).node_id(1).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
     for group in 1..=2 {
         log.create_group(group, conf(&[1])).unwrap();
     }
@@ -62,7 +63,7 @@ fn staged_bytes_count_as_pending() {
 fn recount_during_purge() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(32 << 10);
-    let log = RaftOptions::new().node_id(1).wal(wal).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(1).wal(wal).open(dir.path()).unwrap();
     for group in 1..=3 {
         log.create_group(group, conf(&[1])).unwrap();
     }

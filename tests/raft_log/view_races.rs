@@ -60,7 +60,8 @@ fn write(log: &RaftLog, groups: &[GroupStorage], index: u64) {
 fn overtaken_at<T>(at: u64, read_pass: impl FnOnce(&Arc<dyn Disk>) -> T) -> (T, u64) {
     let disk = SimDisk::new();
     let options = Options::new().segment_size(16 << 10).block_align(512).threads(false);
-    let log = RaftOptions::new().node_id(1).wal(options).open_on(Arc::new(disk.clone())).unwrap();
+    let log =
+        RaftOptions::new().first_start(true).node_id(1).wal(options).open_on(Arc::new(disk.clone())).unwrap();
     let groups: Vec<_> = (1..=GROUPS).map(|id| log.create_group(id, members()).unwrap()).collect();
     let steps = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&steps);

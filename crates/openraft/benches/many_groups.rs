@@ -51,7 +51,7 @@ fn main() -> Result<(), Failure> {
     for _ in 0..argument("--rounds", 3) {
         columns[0].push(runtime.block_on(log_alone(groups, span))?);
         for (column, sync_committed) in columns[1..].iter_mut().zip([false, true]) {
-            let options = LogOptions::new().sync_committed(sync_committed);
+            let options = LogOptions::new().first_start(true).node_id(1).sync_committed(sync_committed);
             column.push(runtime.block_on(with_openraft(options, groups, span))?);
         }
     }
@@ -104,7 +104,7 @@ impl Group for Member {
 
 async fn log_alone(groups: u64, span: Duration) -> Result<Figures, Failure> {
     let dir = tempfile::tempdir()?;
-    let log = Log::open_async(dir.path()).await?;
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await?;
     let heap = counting_allocator::allocated();
     let begun = Instant::now();
     let begin = (0..groups).map(async |id| {

@@ -107,8 +107,11 @@ async fn three_members(options: Options, clients: u64, time: Duration) -> Fallib
     let mut hosts = Vec::new();
     let mut replicas = Vec::new();
     for (id, listener) in (1..).zip(listeners) {
-        let log =
-            RaftOptions::new().node_id(id).wal(options.clone()).open(dir.path().join(id.to_string()))?;
+        let log = RaftOptions::new()
+            .first_start(true)
+            .node_id(id)
+            .wal(options.clone())
+            .open(dir.path().join(id.to_string()))?;
         let host = HostOptions::new().transport(listener).start(log, addresses.clone()).await?;
         let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
         replicas.push(host.open(1, counter).await?);

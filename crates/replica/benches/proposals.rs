@@ -178,7 +178,7 @@ struct Member {
 
 async fn with_node(groups: u64, clients: u64, span: Duration) -> Result<f64, Failure> {
     let dir = tempfile::tempdir()?;
-    let log = RaftOptions::new().node_id(1).open(dir.path())?;
+    let log = RaftOptions::new().first_start(true).node_id(1).open(dir.path())?;
     let rung = Arc::new(Rung::default());
     let members: Result<Vec<_>, _> = (0..groups as usize).map(|at| member(&log, at, &rung)).collect();
     let (requests, inbox) = mpsc::channel(4096);

@@ -12,7 +12,7 @@ use support::Nodes;
 #[tokio::test]
 async fn the_suite_passes() {
     support::version::suite::<Nodes, _, _>(|| async {
-        LogOptions::new().open_on(Arc::new(SimDisk::new())).unwrap().group::<Nodes>(1).await.unwrap()
+        LogOptions::new().first_start(true).node_id(1).open_on(Arc::new(SimDisk::new())).unwrap().group::<Nodes>(1).await.unwrap()
     })
     .await;
 }

@@ -45,7 +45,7 @@ fn a_copy_of_the_released_loop_restarts_with_a_limit_on_committed_entries() {
 #[test]
 fn a_proposal_costs_one_sync() {
     let wal = Options::new().segment_size(4 << 20).threads(false);
-    let log = RaftOptions::new().wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
+    let log = RaftOptions::new().first_start(true).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
     let mut member = Member::on(1, &log, &conf(&[1]));
     member.lead();
     let syncs = |member: &Member| member.storage().log().wal().stats().syncs;

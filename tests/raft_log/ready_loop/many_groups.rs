@@ -15,6 +15,7 @@ const GROUPS: u64 = 200;
 
 fn open(disk: &SimDisk) -> RaftLog {
     RaftOptions::new()
+        .first_start(true)
         .wal(Options::new().segment_size(4 << 20).threads(false))
         .open_on(Arc::new(disk.clone()))
         .unwrap()
@@ -69,8 +70,11 @@ fn run_all(members: &mut [Member]) -> usize {
 
 #[test]
 fn many_groups_share_one_sync() {
-    let log =
-        RaftOptions::new().wal(Options::new().threads(false)).open_on(Arc::new(SimDisk::new())).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .wal(Options::new().threads(false))
+        .open_on(Arc::new(SimDisk::new()))
+        .unwrap();
     let start = |group| Member::start(&Config::new(1), log.create_group(group, conf(&[1])).unwrap());
     let mut members: Vec<Member> = (1..=50).map(start).collect();
     members.iter_mut().for_each(Member::lead);
@@ -113,7 +117,7 @@ fn creation_elections_changes_and_checkpoints_take_few_syncs() {
 #[test]
 fn changes_of_the_members_share_their_syncs_in_a_log_with_threads() {
     let wal = Options::new().segment_size(4 << 20);
-    let log = RaftOptions::new().wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
+    let log = RaftOptions::new().first_start(true).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
     let mut members = create_all(&log, 1, &conf(&[1]));
     members.iter_mut().for_each(|member| member.raw.campaign().unwrap());
     run_all(&mut members);

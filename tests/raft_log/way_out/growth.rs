@@ -120,7 +120,12 @@ fn a_power_failure_keeps_the_reserve_that_has_grown_for_new_groups() {
 #[test]
 fn a_power_failure_keeps_the_reserve_after_a_refused_snapshot() {
     let disk = SimDisk::new();
-    let log = RaftOptions::new().node_id(1).wal(options()).open_on(Arc::new(disk.clone())).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(options())
+        .open_on(Arc::new(disk.clone()))
+        .unwrap();
     let members = conf(&[1, 2, 3, 4, 5, 6, 7, 8, 9]);
     let storage = log.create_group(0, members.clone()).unwrap();
     let mut batch = log.batch();

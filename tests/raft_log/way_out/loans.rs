@@ -77,7 +77,7 @@ impl Full {
         let before = Before::default();
         let wal = Options::new().segment_size(256 << 10).threads(false).mmap(false);
         let intercepted = InterceptedDisk::wrap(Arc::new(disk.clone()), before.clone());
-        let log = RaftOptions::new().wal(wal).open_on(intercepted).unwrap();
+        let log = RaftOptions::new().first_start(true).wal(wal).open_on(intercepted).unwrap();
         let mut batch = log.batch();
         (0..=groups).for_each(|group| batch.create_group(group, &conf(&[1])).unwrap());
         log.commit(batch).unwrap();
@@ -186,7 +186,8 @@ fn a_segment_from_the_reserve_that_nobody_takes_does_not_block_appends() {
     let disk = SimDisk::new();
     disk.set_space(Some(2 << 20));
     let wal = Options::new().segment_size(64 << 10).mmap(false);
-    let log = RaftOptions::new().node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let log =
+        RaftOptions::new().first_start(true).node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
     let group = log.create_group(1, conf(&[1])).unwrap();
     log.create_group(2, conf(&[1])).unwrap();
     let refused = (1..).find(|index| append(&log, 1, *index).is_err()).unwrap();

@@ -61,7 +61,7 @@ fn an_append_needs_the_space_that_the_reserve_has_spent() {
 fn a_snapshot_needs_the_space_for_its_file() {
     const STATE: usize = 5_000_000;
     let disk = SimDisk::new();
-    let log = RaftOptions::new().wal(options()).open_on(Arc::new(disk.clone())).unwrap();
+    let log = RaftOptions::new().first_start(true).wal(options()).open_on(Arc::new(disk.clone())).unwrap();
     let group = log.create_group(1, conf(&[1])).unwrap();
     let mut batch = log.batch();
     batch.append(1, &[entry(1, 1)]).unwrap();

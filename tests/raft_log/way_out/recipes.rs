@@ -140,7 +140,7 @@ fn the_reserve_can_relocate_a_segment_of_live_keys() {
 fn a_ready_loop_saves_a_checkpoint_when_no_byte_is_free() {
     let disk = SimDisk::new();
     let wal = Options::new().segment_size(64 << 10).threads(false);
-    let log = RaftOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let log = RaftOptions::new().first_start(true).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let storage = log.create_group(1, conf(&[1])).unwrap();
     let (mut raw, mut ready_loop) = ReadyLoop::start(&Config::new(1), storage, &logger).unwrap();
@@ -167,7 +167,11 @@ fn a_ready_loop_saves_a_checkpoint_when_no_byte_is_free() {
 fn a_filling_disk_leaves_the_reserve_for_a_snapshot_of_two_megabytes() {
     let disk = SimDisk::new();
     disk.set_space(Some(50 << 20));
-    let log = RaftOptions::new().wal(Options::new().threads(false)).open_on(Arc::new(disk)).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .wal(Options::new().threads(false))
+        .open_on(Arc::new(disk))
+        .unwrap();
     let group = log.create_group(1, conf(&[1])).unwrap();
     let append = |size| {
         let mut entry = entry(group.recovered().last_index + 1, 1);

@@ -190,7 +190,12 @@ fn one_error_of_a_full_primary_does_not_leave_the_log_on_a_full_standby() {
 #[test]
 fn a_snapshot_gets_its_loan_on_the_primary_while_the_log_is_on_the_standby() {
     let disks = [small_disk(), small_disk()];
-    let log = RaftOptions::new().node_id(1).wal(options()).open_on(pair(&disks[0], &disks[1])).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(options())
+        .open_on(pair(&disks[0], &disks[1]))
+        .unwrap();
     let storage = log.create_group(0, conf(&[1, 2])).unwrap();
     let is_appended = |index: &u64| {
         let mut entry = entry(*index, 1);

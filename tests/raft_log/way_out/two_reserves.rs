@@ -43,7 +43,12 @@ fn failed_over(primary: &SimDisk) -> RaftLog {
 
 /// Appends to group 0 until the log fails over.
 pub fn filled(primary: &dyn Disk) -> RaftLog {
-    let log = RaftOptions::new().node_id(1).wal(options()).open_on(pair(primary, &SimDisk::new())).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(options())
+        .open_on(pair(primary, &SimDisk::new()))
+        .unwrap();
     (0..=GROUPS).for_each(|group| drop(log.create_group(group, conf(&[1, 2])).unwrap()));
     for _ in 0..ENTRIES {
         (1..=GROUPS).for_each(|group| append(&log, group));
@@ -161,7 +166,8 @@ fn a_failed_standby_does_not_stand_in_for_the_reserve_of_the_primary() {
         let standby = InterceptedDisk::wrap(SimDisk::new().subdir("b").unwrap(), failing.clone());
         let failover = Failover { after: Duration::ZERO, back_after: Duration::ZERO };
         let dirs = Pair::new(primary.subdir("a").unwrap(), standby, failover);
-        let log = RaftOptions::new().node_id(1).wal(options()).open_on(Arc::new(dirs)).unwrap();
+        let log =
+            RaftOptions::new().first_start(true).node_id(1).wal(options()).open_on(Arc::new(dirs)).unwrap();
         (0..=GROUPS).for_each(|group| drop(log.create_group(group, conf(&[1, 2])).unwrap()));
         (0..ENTRIES).for_each(|_| (1..=GROUPS).for_each(|group| append(&log, group)));
 

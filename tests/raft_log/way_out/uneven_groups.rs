@@ -15,7 +15,10 @@ use seawall_test_support::raft::{conf, entries, entry, hard};
 const LARGE: u64 = u64::MAX / 2;
 
 fn options() -> RaftOptions {
-    RaftOptions::new().node_id(1).wal(Options::new().segment_size(256 << 10).threads(false).mmap(false))
+    RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(Options::new().segment_size(256 << 10).threads(false).mmap(false))
 }
 
 fn create(disk: &SimDisk, space: u64, groups: u64) -> RaftLog {
@@ -277,7 +280,8 @@ fn a_neighbour_takes_the_rest_of_three_loans() {
 
 #[test]
 fn a_thousand_groups_fill_most_of_a_volume() {
-    let growing = RaftOptions::new().node_id(1).wal(Options::new().threads(false).mmap(false));
+    let growing =
+        RaftOptions::new().first_start(true).node_id(1).wal(Options::new().threads(false).mmap(false));
     for (options, least) in [(options(), 19_000_000), (growing, 17_000_000)] {
         let disk = SimDisk::new();
         disk.set_space(Some(24 << 20));

@@ -107,15 +107,15 @@ impl SnapshotProvider for NoSnapshots {
 
 /// Opens the store for durable state machines, which build snapshots on demand.
 pub fn open_groups_on_demand(dir: &Path, groups: u64) -> Box<dyn Groups> {
-    open_with(RaftOptions::new().snapshots_on_demand(Arc::new(NoSnapshots)), dir, groups)
+    open_with(RaftOptions::new().first_start(true).snapshots_on_demand(Arc::new(NoSnapshots)), dir, groups)
 }
 
 pub fn open_groups(dir: &Path, groups: u64) -> Box<dyn Groups> {
-    open_with(RaftOptions::new(), dir, groups)
+    open_with(RaftOptions::new().first_start(true), dir, groups)
 }
 
 pub fn open_groups_compressing(dir: &Path, groups: u64) -> Box<dyn Groups> {
-    open_with(RaftOptions::new().wal(Options::new().compression(Compression::Always)), dir, groups)
+    open_with(RaftOptions::new().first_start(true).wal(Options::new().compression(Compression::Always)), dir, groups)
 }
 
 fn open_with(options: RaftOptions, dir: &Path, groups: u64) -> Box<dyn Groups> {

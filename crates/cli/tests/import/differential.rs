@@ -356,7 +356,12 @@ fn the_example_refuses_what_the_guide_says() {
 fn the_example_refuses_the_directory_of_a_raft_log() {
     let dir = tempfile::tempdir().unwrap();
     let members = raft::eraftpb::ConfState::from((vec![1], vec![]));
-    seawall::raft::RaftLog::open(dir.path()).unwrap().create_group(7, members).unwrap();
+    seawall::raft::RaftOptions::new()
+        .first_start(true)
+        .open(dir.path())
+        .unwrap()
+        .create_group(7, members)
+        .unwrap();
     let refused = engine::Engine::open(dir.path(), seawall::groups::GroupOptions::new());
     assert!(matches!(refused, Err(engine::Error::ForeignGroup(7))), "{refused:?}");
 }

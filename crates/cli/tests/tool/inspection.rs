@@ -712,7 +712,7 @@ fn recycling_by_a_writer_is_not_drawn_as_corruption() {
 #[test]
 fn records_of_raft_groups_are_described() {
     let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
     log.create_group(7, ConfState::from((vec![1, 2], vec![]))).unwrap();
     let mut entry = Entry::default();
     let mut hard = HardState::default();

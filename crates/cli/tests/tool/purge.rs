@@ -45,7 +45,12 @@ fn the_space_of_a_deleted_group_is_freed_and_the_others_keep_their_entries() {
     let again: Value = serde_json::from_slice(&seawall(&["purge", path, "--json"]).stdout).unwrap();
     assert_eq!(again["segments_freed"], 0);
     assert!(seawall(&["verify", path]).status.success());
-    let log = RaftOptions::new().node_id(3).wal(Options::new().segment_size(64 << 10)).open(path).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .node_id(3)
+        .wal(Options::new().segment_size(64 << 10))
+        .open(path)
+        .unwrap();
     let entries = log.group(8).unwrap().entries(1, 41, None, raft::GetEntriesContext::empty(false));
     assert_eq!(entries.unwrap().len(), 40);
 }
@@ -72,7 +77,12 @@ fn records_are_purged_only_once_they_are_archived() {
 
     let archive = TempDir::new().unwrap();
     let store = std::sync::Arc::new(seawall_archive::Directory::open(archive.path()).unwrap());
-    let log = RaftOptions::new().node_id(3).wal(Options::new().segment_size(64 << 10)).open(path).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .node_id(3)
+        .wal(Options::new().segment_size(64 << 10))
+        .open(path)
+        .unwrap();
     seawall_archive::Archiver::new(&log, store).save().unwrap();
     log.close().unwrap();
     let output = text(&seawall(&["purge", path]));
@@ -84,7 +94,12 @@ fn records_are_purged_only_once_they_are_archived() {
 fn inspect_and_purge_agree_with_du() {
     let dir = after_a_deletion();
     let path = dir.path().to_str().unwrap();
-    let log = RaftOptions::new().node_id(3).wal(Options::new().segment_size(64 << 10)).open(path).unwrap();
+    let log = RaftOptions::new()
+        .first_start(true)
+        .node_id(3)
+        .wal(Options::new().segment_size(64 << 10))
+        .open(path)
+        .unwrap();
     assert!(log.purge().unwrap().segments_freed > 0);
     log.close().unwrap();
     std::fs::create_dir_all(dir.path().join("repair-1/snapshots")).unwrap();

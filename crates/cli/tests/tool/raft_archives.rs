@@ -207,7 +207,7 @@ fn a_restored_member_is_marked_whatever_its_codec_and_whoever_restores_it() {
         [(Options::new(), "1 Raft groups"), (Options::new().codec(xor(7)), "marked as restored")]
     {
         let above = TempDir::new().unwrap();
-        let options = RaftOptions::new().node_id(3).wal(wal);
+        let options = RaftOptions::new().first_start(true).node_id(3).wal(wal);
         let [log, archive, by_tool, by_library] =
             ["log", "archive", "by tool", "by library"].map(|name| above.path().join(name));
         member_with_own_record(&options, &log, &archive);
@@ -233,7 +233,11 @@ fn a_raft_log_is_recognized_without_its_snapshot_directory() {
     for (wal, status, said) in [plain, (Options::new().codec(xor(7)), 2, "codec 300")] {
         let above = TempDir::new().unwrap();
         let log = above.path().join("log");
-        member_with_own_record(&RaftOptions::new().node_id(3).wal(wal), &log, &above.path().join("archive"));
+        member_with_own_record(
+            &RaftOptions::new().first_start(true).node_id(3).wal(wal),
+            &log,
+            &above.path().join("archive"),
+        );
         std::fs::remove_dir(log.join("snapshots")).unwrap();
         let dir = log.to_str().unwrap();
         expect(&["verify", dir], 0, said);
@@ -247,7 +251,7 @@ fn a_raft_log_is_recognized_without_its_snapshot_directory() {
 #[test]
 fn the_mark_survives_an_undone_recovery() {
     let above = TempDir::new().unwrap();
-    let options = RaftOptions::new().node_id(3);
+    let options = RaftOptions::new().first_start(true).node_id(3);
     let archive = above.path().join("archive");
     let dir = above.path().join("restored");
     member_with_own_record(&options, &above.path().join("log"), &archive);
@@ -276,6 +280,7 @@ fn append(log: &seawall::raft::RaftLog, indexes: std::ops::RangeInclusive<u64>, 
 pub(crate) fn ahead_and_behind(above: &Path, wal: Options) -> [String; 2] {
     [1, 2].map(|node| {
         let log = RaftOptions::new()
+            .first_start(true)
             .node_id(node)
             .wal(wal.clone())
             .open(above.join(format!("log-{node}")))
@@ -315,7 +320,8 @@ fn a_restore_that_would_lack_a_snapshot_is_refused_whatever_the_codec() {
         let above = TempDir::new().unwrap();
         let [archive, copy] = ["archive", "copy"].map(|name| above.path().join(name).display().to_string());
         let store = Arc::new(Directory::open(&archive).unwrap());
-        let log = RaftOptions::new().node_id(1).wal(wal).open(above.path().join("log")).unwrap();
+        let log =
+            RaftOptions::new().first_start(true).node_id(1).wal(wal).open(above.path().join("log")).unwrap();
         let members = ConfState::from((vec![1], vec![]));
         let group = log.create_group(GROUP, members.clone()).unwrap();
         append(&log, 1..=3, 1);

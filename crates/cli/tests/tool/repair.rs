@@ -132,7 +132,7 @@ fn an_intact_log_and_a_directory_without_a_log() {
 
 /// Two groups of thirty entries; the second commits each, and has snapshots at these indexes.
 fn raft_log(dir: &Path, wal: Options, snapshots: &[u64]) -> RaftLog {
-    let log = RaftOptions::new().node_id(3).wal(wal).open(dir).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir).unwrap();
     for group in [7, 8] {
         log.create_group(group, ConfState::from((vec![3], vec![]))).unwrap();
     }
@@ -194,7 +194,7 @@ fn truncate_and_undo(wal: Options) {
     }
     assert!(contents(dir.path()) == before);
     assert_eq!(seawall(&["repair", &at, "--cut", "--yes"]).status.code(), Some(0));
-    let log = RaftOptions::new().node_id(3).wal(wal).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir.path()).unwrap();
     let last = |group| raft::Storage::last_index(&log.group(group).unwrap()).unwrap();
     assert_eq!((last(7), last(8)), (19, 19));
     log.close().unwrap();
@@ -244,7 +244,7 @@ fn a_group_left_incomplete_by_a_truncation_is_named() {
         assert!(said.contains("still incomplete in the Raft log"), "{said}");
         assert!(said.ends_with(&format!("run `seawall repair {at}`\n")), "{said}");
     }
-    let open = || RaftOptions::new().node_id(3).wal(options()).open(dir.path());
+    let open = || RaftOptions::new().first_start(true).node_id(3).wal(options()).open(dir.path());
     let refused = open().unwrap_err();
     assert!(matches!(refused, Error::Incomplete { .. }) && refused.to_string().contains("`seawall repair`"));
     let repaired = seawall(&["repair", &at, "--yes", "--accept-loss"]);
@@ -256,7 +256,7 @@ fn a_group_left_incomplete_by_a_truncation_is_named() {
 /// Three groups of two hundred entries, in several segments; 8 has a snapshot at 150 and keeps what
 /// follows it.
 fn three_groups(dir: &Path, wal: Options) -> RaftLog {
-    let log = RaftOptions::new().node_id(3).wal(wal).open(dir).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir).unwrap();
     for group in 7..=9 {
         log.create_group(group, ConfState::from((vec![3, group], vec![]))).unwrap();
     }
@@ -366,7 +366,7 @@ fn drop_and_undo(wal: Options) {
     let again = seawall(&["repair", &at, "--drop-groups", "--yes"]);
     assert_eq!(again.status.code(), Some(1));
     assert!(text(&again).contains("no group needs the corrupt data"), "{}", text(&again));
-    let log = RaftOptions::new().node_id(3).wal(wal).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir.path()).unwrap();
     assert_eq!(log.groups(), [8, 9]);
     assert!([8, 9].map(|group| all_of(&log, group)) == kept);
     log.close().unwrap();
@@ -385,7 +385,7 @@ fn a_group_without_its_snapshot_can_be_dropped() {
     let snapshots = dir.path().join("snapshots");
     let file = std::fs::read_dir(&snapshots).unwrap().next().unwrap().unwrap().path();
     std::fs::remove_file(file).unwrap();
-    let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(3).wal(options()).open(dir.path()).unwrap();
     assert!(log.group(8).unwrap().snapshot_data().is_err());
     log.close().unwrap();
     drop(log);
@@ -396,7 +396,7 @@ fn a_group_without_its_snapshot_can_be_dropped() {
     {
         assert!(text(&output).contains(word), "{word}: {}", text(&output));
     }
-    let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(3).wal(options()).open(dir.path()).unwrap();
     assert_eq!(log.groups(), [7, 9]);
 }
 
@@ -423,7 +423,7 @@ fn corruption_that_cannot_be_attributed_to_groups_is_refused() {
 fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
-    let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(3).wal(options()).open(dir.path()).unwrap();
     let group = log.create_group(7, ConfState::from((vec![3], vec![]))).unwrap();
     for index in 1..=60 {
         write_applied(&log, 7, index, 2000);
@@ -435,7 +435,13 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     drop(log);
     std::fs::remove_file(dir.path().join("superblock")).unwrap();
     let before = contents(dir.path());
-    let refused = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap_err().to_string();
+    let refused = RaftOptions::new()
+        .first_start(true)
+        .node_id(3)
+        .wal(options())
+        .open(dir.path())
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("superblock"), "{refused}");
     // Only the library knows that this is a Raft member, so the tool's advice covers both cases.
     let (diagnosis, _) = refused.split_once("replace this member").unwrap();
@@ -461,9 +467,9 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     let done: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&done["superblock"]["owner"], &done["written"]), (&3.into(), &"superblock".into()));
     assert_eq!(seawall(&["verify", &at]).status.code(), Some(0));
-    let other = RaftOptions::new().node_id(4).wal(options()).open(dir.path()).unwrap_err();
+    let other = RaftOptions::new().first_start(true).node_id(4).wal(options()).open(dir.path()).unwrap_err();
     assert!(matches!(other, Error::Log(seawall::Error::OwnerMismatch { found: 3, .. })), "{other}");
-    let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(3).wal(options()).open(dir.path()).unwrap();
     assert_eq!(log.group(7).unwrap().recovered(), known);
     log.close().unwrap();
     drop(log);
@@ -479,7 +485,7 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
 fn a_dry_run_makes_no_directory() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
-    let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(3).wal(options()).open(dir.path()).unwrap();
     log.create_group(7, ConfState::from((vec![3], vec![]))).unwrap();
     log.close().unwrap();
     drop(log);

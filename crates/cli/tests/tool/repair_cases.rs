@@ -30,7 +30,7 @@ impl Site {
     }
 
     fn open(&self) -> RaftLog {
-        RaftOptions::new().open(self.path("ours")).unwrap()
+        RaftOptions::new().first_start(true).open(self.path("ours")).unwrap()
     }
 
     #[track_caller]
@@ -77,7 +77,7 @@ fn loss_needs_its_own_flag() {
     std::fs::remove_file(&files[1]).unwrap();
     std::fs::remove_file(site.path("ours/superblock")).unwrap();
     site.says(1, "repair ours --owner 3 --yes", &["add --from", "--accept-loss"]);
-    assert!(RaftOptions::new().open(site.path("ours")).is_err());
+    assert!(RaftOptions::new().first_start(true).open(site.path("ours")).is_err());
     site.says(0, "repair ours --owner 3 --yes --accept-loss", &["must not vote or rejoin"]);
     site.open().close().unwrap();
 }
@@ -145,7 +145,8 @@ fn padding_and_the_head_of_a_footer_are_repaired_without_a_source() {
 #[test]
 fn a_superblock_is_rebuilt_beside_a_standby() {
     let site = Site(TempDir::new().unwrap());
-    let options = RaftOptions::new().node_id(3).wal(Options::new().standby(site.path("standby")));
+    let options =
+        RaftOptions::new().first_start(true).node_id(3).wal(Options::new().standby(site.path("standby")));
     let log = options.clone().open(site.path("ours")).unwrap();
     log.create_group(7, ConfState::from((vec![3], vec![]))).unwrap();
     append(&log, 7, 1, 100);

@@ -13,7 +13,7 @@ const GROUP: u64 = 7;
 const MARK: &str = "dropped-group-7.term-5.commit-3.members-1-2-3";
 
 fn options() -> RaftOptions {
-    RaftOptions::new().wal(Options::new().segment_size(64 << 10).threads(false))
+    RaftOptions::new().first_start(true).wal(Options::new().segment_size(64 << 10).threads(false))
 }
 
 /// The log records no node id, as when each group has replica ids of its own.

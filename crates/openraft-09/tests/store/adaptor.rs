@@ -13,7 +13,7 @@ use openraft::testing::{StoreBuilder, Suite};
 use openraft::{
     BasicNode, Entry, LogId, OptionalSend, RaftLogReader, SnapshotMeta, StorageError, StoredMembership, Vote,
 };
-use seawall_openraft::{Adaptor, GroupReader, GroupStore, Log};
+use seawall_openraft::{Adaptor, GroupReader, GroupStore, Log, LogOptions};
 
 use crate::support::version::id;
 use crate::support::{Machine, Nodes};
@@ -127,7 +127,11 @@ impl StoreBuilder<Nodes, Half, Half, ()> for Builder {
 #[test]
 fn adapted_raft_storage_passes_the_suite() {
     let dir = tempfile::tempdir().unwrap();
-    Suite::test_all(Builder(Log::open(dir.path()).unwrap(), AtomicU64::new(1))).unwrap();
+    Suite::test_all(Builder(
+        LogOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap(),
+        AtomicU64::new(1),
+    ))
+    .unwrap();
 }
 
 /// A snapshot replaced the log, and the power failed before the old entries were removed.
@@ -135,7 +139,7 @@ fn adapted_raft_storage_passes_the_suite() {
 #[tokio::test]
 async fn copy_ignores_entries_before_the_purge_point() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.save_vote(&Vote::new_committed(2, 1)).await.unwrap();
     store.purge(id(2, 1, 50)).await.unwrap();

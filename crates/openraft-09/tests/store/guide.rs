@@ -15,7 +15,7 @@ use service::{Failure, Types, Visits, start, visit};
 async fn restart_after_a_purge(durable_snapshots: bool) -> Result<u64, Failure> {
     let disk = SimDisk::new();
     let open = async || {
-        let log = LogOptions::new().node_id(1).open_on(Arc::new(disk.clone())).unwrap();
+        let log = LogOptions::new().first_start(true).node_id(1).open_on(Arc::new(disk.clone())).unwrap();
         let store = log.group::<Types>(1).await.unwrap();
         let raft = if durable_snapshots {
             let machine = store.durable_snapshots(Visits::default()).await?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use openraft::RaftSnapshotBuilder as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
-use seawall_openraft::Log;
+use seawall_openraft::LogOptions;
 use serde_bytes::ByteBuf;
 
 use crate::link::Network;
@@ -24,7 +24,7 @@ fn state(index: u64, bytes: usize) -> State {
 
 /// The state machine of a node that starts in this directory.
 async fn restart(dir: &Path) -> Machine {
-    let log = Log::open_async(dir.join("log")).await.unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.join("log")).await.unwrap();
     let store = log.group::<Types>(1).await.unwrap();
     let machine = Machine::open(&dir.join("snapshot-1")).unwrap();
     drop(machine.stored_in(&store).await.unwrap());
@@ -40,7 +40,8 @@ async fn a_slow_build_does_not_replace_a_newer_installed_snapshot() {
     let newer = leader.build_snapshot().await.unwrap();
 
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open_async(dir.path().join("log")).await.unwrap();
+    let log =
+        LogOptions::new().first_start(true).node_id(1).open_async(dir.path().join("log")).await.unwrap();
     let store = log.group::<Types>(1).await.unwrap();
     let machine = Machine::open(&dir.path().join("snapshot-1")).unwrap();
     let mut durable = machine.stored_in(&store).await.unwrap();
@@ -74,7 +75,8 @@ async fn the_snapshot_file_of_an_earlier_release_is_moved_into_the_log() {
 #[tokio::test]
 async fn the_manual_quotes_the_error_of_a_start_without_the_snapshot() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open_async(dir.path().join("log")).await.unwrap();
+    let log =
+        LogOptions::new().first_start(true).node_id(1).open_async(dir.path().join("log")).await.unwrap();
     let mut store = log.group::<Types>(1).await.unwrap();
     store.save_committed(Some(log_id(5))).await.unwrap();
     store.purge(log_id(5)).await.unwrap();

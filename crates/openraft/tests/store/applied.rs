@@ -24,7 +24,7 @@ async fn open(disk: &SimDisk, options: LogOptions) -> (Log, GroupStore<Nodes>) {
 #[tokio::test]
 async fn truncated_entries_do_not_reappear_after_a_crash() {
     let disk = SimDisk::new();
-    let (log, mut store) = open(&disk, LogOptions::new()).await;
+    let (log, mut store) = open(&disk, LogOptions::new().first_start(true).node_id(1)).await;
     let old = (0..=10).map(|index| entry(id(1, 1, index), "old")).collect();
     drop(append(&log, &mut store, old).await.unwrap());
     store.save_vote(&Vote::new_committed(2, 2)).await.unwrap();
@@ -34,7 +34,7 @@ async fn truncated_entries_do_not_reappear_after_a_crash() {
     machine.set_applied(id(2, 2, 8));
     let left = disk.crash(CrashStyle::LoseAll);
 
-    let (_log, mut store) = open(&left, LogOptions::new()).await;
+    let (_log, mut store) = open(&left, LogOptions::new().first_start(true).node_id(1)).await;
     start(&mut store, &mut machine).await.unwrap();
     assert_eq!(store.get_log_state().await.unwrap().last_log_id, Some(id(2, 2, 8)));
 }
@@ -57,7 +57,10 @@ async fn after_a_kill(options: LogOptions) -> Option<u64> {
 
 #[tokio::test]
 async fn sync_committed_recovers_every_applied_entry() {
-    assert_eq!(after_a_kill(LogOptions::new().sync_committed(true)).await, Some(10));
+    assert_eq!(
+        after_a_kill(LogOptions::new().first_start(true).node_id(1).sync_committed(true)).await,
+        Some(10)
+    );
     // Negative control: without the option, the last commit is lost.
-    assert_eq!(after_a_kill(LogOptions::new()).await, Some(5));
+    assert_eq!(after_a_kill(LogOptions::new().first_start(true).node_id(1)).await, Some(5));
 }

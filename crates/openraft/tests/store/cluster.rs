@@ -43,7 +43,8 @@ impl Node {
 
     async fn start(&mut self, network: &Network) {
         let below = Options::new().segment_size(64 << 10);
-        let options = LogOptions::new().node_id(self.id).wal(below).purge_in_background(64 << 10);
+        let options =
+            LogOptions::new().first_start(true).node_id(self.id).wal(below).purge_in_background(64 << 10);
         let log = options.open_async(self.dir.path()).await.unwrap();
         let mut members = BTreeMap::new();
         for (group, machine) in &self.machines {
@@ -149,7 +150,7 @@ async fn groups_agree_over_restarts_purges_and_snapshots() {
 async fn a_failed_disk_stops_every_member() {
     let disk = SimDisk::new();
     let network = Network::default();
-    let log = LogOptions::new().open_on(Arc::new(disk.clone())).unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open_on(Arc::new(disk.clone())).unwrap();
     let mut members = Vec::new();
     for group in GROUPS {
         let store = log.group::<Nodes>(group).await.unwrap();
@@ -172,7 +173,7 @@ async fn a_failed_disk_stops_every_member() {
 async fn a_member_restarts_on_the_open_log() {
     let dir = tempfile::tempdir().unwrap();
     let network = Network::default();
-    let log = Log::open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await.unwrap();
     let machine = Machine::default();
     for round in 0..5 {
         let store = log.group::<Nodes>(1).await.unwrap();
@@ -194,7 +195,7 @@ async fn an_in_memory_state_machine_restarts_after_a_purge() {
     let network = Network::default();
     let mut before = Vec::new();
     for first_start in [true, false] {
-        let log = LogOptions::new().open_on(Arc::new(disk.clone())).unwrap();
+        let log = LogOptions::new().first_start(true).node_id(1).open_on(Arc::new(disk.clone())).unwrap();
         let store = log.group::<Nodes>(1).await.unwrap();
         let inner = Machine::default();
         let machine = store.durable_snapshots(inner.clone()).await.unwrap();

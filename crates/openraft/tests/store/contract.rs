@@ -37,7 +37,11 @@ fn entries(range: std::ops::Range<u64>, bytes: usize) -> Vec<Entry> {
 }
 
 fn small() -> LogOptions {
-    LogOptions::new().wal(Options::new().segment_size(64 << 10)).purge_in_background(64 << 10)
+    LogOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(Options::new().segment_size(64 << 10))
+        .purge_in_background(64 << 10)
 }
 
 async fn state(store: &mut GroupStore<Nodes>) -> (Option<Id>, Option<Id>) {
@@ -57,7 +61,7 @@ fn reason(e: &std::io::Error) -> &Error {
 #[tokio::test]
 async fn log_ids_and_votes_round_trip() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     // Two successive leaders in one term.
     store.blocking_append([entry(3, 8, 0, 1), entry(3, 9, 1, 1), entry(3, 9, 2, 1)]).await.unwrap();
@@ -67,7 +71,7 @@ async fn log_ids_and_votes_round_trip() {
     store.save_vote(&Vote::new_committed(3, 9)).await.unwrap();
     drop((store, log));
 
-    let log = Log::open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     assert_eq!(state(&mut store).await, (Some(id(3, 8, 0)), Some(id(3, 9, 2))));
     assert_eq!(store.read_committed().await.unwrap(), Some(id(3, 9, 1)));
@@ -78,7 +82,7 @@ async fn log_ids_and_votes_round_trip() {
     store.save_vote(&Vote::new(5, 1)).await.unwrap();
     drop((store, log));
 
-    let log = Log::open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     assert_eq!(state(&mut store).await, (Some(id(4, 7, 10)), Some(id(4, 7, 10))));
     assert_eq!(store.read_committed().await.unwrap(), None);
@@ -89,7 +93,7 @@ async fn log_ids_and_votes_round_trip() {
 #[tokio::test]
 async fn a_vote_never_regresses() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open(dir.path()).unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
     let mut nodes = log.group::<Nodes>(1).await.unwrap();
     nodes.save_vote(&Vote::new_committed(2, 5)).await.unwrap();
     for lower in [Vote::new(1, 9), Vote::new(2, 4), Vote::new(2, 5)] {
@@ -110,7 +114,7 @@ async fn a_vote_never_regresses() {
 #[tokio::test]
 async fn truncating_with_and_without_replacement() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open(dir.path()).unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.blocking_append(entries(0..10, 1)).await.unwrap();
     store.truncate_after(Some(id(1, 1, 6))).await.unwrap();
@@ -128,7 +132,7 @@ async fn truncating_with_and_without_replacement() {
 #[tokio::test]
 async fn gaps_are_rejected_and_reported_to_the_callback() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open(dir.path()).unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.blocking_append(entries(0..3, 1)).await.unwrap();
     for hole in [vec![entry(1, 1, 4, 1)], vec![entry(1, 1, 3, 1), entry(1, 1, 5, 1)]] {
@@ -215,7 +219,7 @@ async fn a_group_has_one_store_one_codec_and_one_node() {
     }
 
     let dir = tempfile::tempdir().unwrap();
-    let log = LogOptions::new().node_id(0).open(dir.path()).unwrap();
+    let log = LogOptions::new().first_start(true).node_id(0).open(dir.path()).unwrap();
     let store = log.group::<Nodes>(1).await.unwrap();
     assert!(matches!(log.group::<Nodes>(1).await, Err(Error::InUse { group: 1 })));
     assert!(matches!(log.remove_group(1).await, Err(Error::InUse { group: 1 })));
@@ -233,7 +237,7 @@ async fn a_group_has_one_store_one_codec_and_one_node() {
     drop(store);
     log.close().await.unwrap();
 
-    let other = LogOptions::new().node_id(1).open(dir.path()).unwrap_err();
+    let other = LogOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap_err();
     assert!(other.to_string().contains("owner") || other.to_string().contains("belongs"), "{other}");
     Log::open(dir.path()).unwrap();
 }
@@ -276,7 +280,7 @@ async fn an_idle_group_does_not_pin_segments() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 12)]
 async fn reads_are_atomic_during_truncation() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open(dir.path()).unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.blocking_append(entries(0..1, 1)).await.unwrap();
     let ended = Arc::new(AtomicBool::new(false));
@@ -311,14 +315,14 @@ fn another_programs_log_is_refused() {
     let wal = seawall::Wal::open(dir.path()).unwrap();
     wal.append(b"another program's").unwrap();
     wal.close().unwrap();
-    let refused = LogOptions::new().node_id(1).open(dir.path()).unwrap_err();
+    let refused = LogOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap_err();
     assert!(matches!(refused, Error::Log(seawall::groups::Error::NotGroups { .. })), "{refused}");
 }
 
 #[tokio::test]
 async fn clones_share_one_store() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Log::open(dir.path()).unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
     let mut store = log.group_blocking::<Nodes>(1).unwrap();
     let mut clone = store.clone();
     store.blocking_append(entries(0..2, 1)).await.unwrap();
@@ -349,14 +353,28 @@ async fn an_entry_is_acknowledged_only_if_it_decodes() {
     openraft::declare_raft_types!(Commands: D = Command, R = ());
 
     let dir = tempfile::tempdir().unwrap();
-    let mut store = Log::open(dir.path()).unwrap().group::<Commands>(1).await.unwrap();
+    let mut store = LogOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .open(dir.path())
+        .unwrap()
+        .group::<Commands>(1)
+        .await
+        .unwrap();
     let entry = |index, command| EntryOf::<Commands>::new_normal(id(1, 1, index), command);
     let join = entry(0, Command::Join { at: ([127, 0, 0, 1], 80).into() });
     store.blocking_append([join.clone()]).await.unwrap();
     let rejected = store.append([entry(1, Command::Unreadable)], IOFlushed::noop()).await.unwrap_err();
     assert!(matches!(reason(&rejected), Error::Codec { group: 1, .. }), "{rejected}");
     drop(store);
-    let mut store = Log::open(dir.path()).unwrap().group::<Commands>(1).await.unwrap();
+    let mut store = LogOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .open(dir.path())
+        .unwrap()
+        .group::<Commands>(1)
+        .await
+        .unwrap();
     assert_eq!(store.get_log_reader().await.try_get_log_entries(..).await.unwrap(), [join]);
 }
 
@@ -382,7 +400,12 @@ impl Codec for Watched {
 #[tokio::test]
 async fn an_oversized_entry_is_refused_without_being_encoded() {
     let dir = tempfile::tempdir().unwrap();
-    let log = LogOptions::new().wal(Options::new().max_record_size(1000)).open(dir.path()).unwrap();
+    let log = LogOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(Options::new().max_record_size(1000))
+        .open(dir.path())
+        .unwrap();
     let mut store = log.group_with_codec::<Nodes, Watched>(1).await.unwrap();
     let error = store.append([entry(1, 1, 0, 1000)], IOFlushed::noop()).await.unwrap_err();
     assert!(error.to_string().contains("exceeds the limit of 1000"), "{error}");

@@ -24,7 +24,7 @@ pub async fn read(store: &mut GroupStore<Nodes>) -> Group {
 
 pub fn open(disk: &SimDisk) -> Result<Log, Error> {
     let options = Options::new().segment_size(64 << 10).threads(false).mmap(false);
-    LogOptions::new().wal(options).open_on(Arc::new(disk.clone()))
+    LogOptions::new().first_start(true).node_id(1).wal(options).open_on(Arc::new(disk.clone()))
 }
 
 /// The source store, with more entries than a copy reads at once.

@@ -201,7 +201,7 @@ impl Adapter {
             .mmap(false)
             .threads(false)
             .idle_marker(Duration::from_secs(3600));
-        Adapter { options: LogOptions::new().node_id(1).wal(wal) }
+        Adapter { options: LogOptions::new().first_start(true).node_id(1).wal(wal) }
     }
 }
 

@@ -25,7 +25,7 @@ fn entry(index: u64, bytes: usize) -> EntryOf<Nodes> {
 fn hanging(options: Options) -> (tempfile::TempDir, Log, Arc<Gate>) {
     let dir = tempfile::tempdir().unwrap();
     let (disk, gate) = HangingDisk::new(Arc::new(RealDisk::open(dir.path()).unwrap()));
-    (dir, LogOptions::new().wal(options).open_on(disk).unwrap(), gate)
+    (dir, LogOptions::new().first_start(true).node_id(1).wal(options).open_on(disk).unwrap(), gate)
 }
 
 /// Runs on a single thread, where any call that blocked on the disk would deadlock.
@@ -105,7 +105,11 @@ async fn writes_fail_over_to_the_standby() {
     let disk = |dir| Arc::new(RealDisk::open_or_create(dir).unwrap()) as Arc<dyn Disk>;
     let (hanging, gate) = HangingDisk::new(disk(&first));
     let failover = Failover { after: Duration::from_millis(100), back_after: DEADLINE };
-    let log = LogOptions::new().open_on(Arc::new(Pair::new(hanging, disk(&second), failover))).unwrap();
+    let log = LogOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .open_on(Arc::new(Pair::new(hanging, disk(&second), failover)))
+        .unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.blocking_append([entry(0, 1)]).await.unwrap();
     gate.close_all();
@@ -115,7 +119,7 @@ async fn writes_fail_over_to_the_standby() {
     drop((store, log));
 
     let options = Options::new().wait_for_lock(DEADLINE);
-    let log = LogOptions::new().wal(options).open(&first).unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).wal(options).open(&first).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     let mut reader = store.get_log_reader().await;
     assert_eq!(reader.read_vote().await.unwrap(), Some(Vote::new(3, 1)));
@@ -127,7 +131,8 @@ async fn a_failed_sync_poisons_all_groups() {
     let disk = SimDisk::new();
     // On a slow machine, the idle marker would otherwise hit the failing sync first.
     let wal = Options::new().idle_marker(Duration::from_secs(3600));
-    let log = LogOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let log =
+        LogOptions::new().first_start(true).node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
     let mut one = log.group::<Nodes>(1).await.unwrap();
     let mut other = log.group::<Nodes>(2).await.unwrap();
     for store in [&mut one, &mut other] {

@@ -75,7 +75,12 @@ fn id(index: u64) -> LogIdOf<Types> {
 }
 
 fn open(dir: &Path) -> Log {
-    LogOptions::new().node_id(1).wal(Options::new().segment_size(32 << 10)).open(dir).unwrap()
+    LogOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(Options::new().segment_size(32 << 10))
+        .open(dir)
+        .unwrap()
 }
 
 /// A state whose snapshot takes several chunks.

@@ -62,7 +62,7 @@ async fn see(log: &Log) -> String {
 /// Opens the directory, and returns the verdict of `verify` and the contents as text.
 async fn open(dir: &Path) -> (Log, String) {
     let verdict = groups::verify(dir).unwrap().verdict();
-    let options = LogOptions::new().node_id(1).wal(Options::new().segment_size(32 << 10));
+    let options = LogOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(32 << 10));
     let log = options.open(dir).unwrap();
     let found = format!("{verdict:?}\n{}", see(&log).await);
     (log, found)
@@ -127,7 +127,13 @@ fn members() -> Membership<u64, BasicNode> {
 async fn written(closed: bool) -> Files {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_secs(3600));
-    let log = LogOptions::new().node_id(1).wal(wal).purge_in_background(32 << 10).open(dir.path()).unwrap();
+    let log = LogOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(wal)
+        .purge_in_background(32 << 10)
+        .open(dir.path())
+        .unwrap();
 
     let mut nodes = log.group::<Nodes>(1).await.unwrap();
     for from in (0..60).step_by(6) {

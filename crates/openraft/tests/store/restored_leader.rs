@@ -26,7 +26,7 @@ struct Cluster {
 
 impl Cluster {
     async fn start(&self, id: u64, disk: Arc<dyn Disk>) -> (Member, Machine<Nodes>) {
-        let log = LogOptions::new().open_on(disk).unwrap();
+        let log = LogOptions::new().first_start(true).node_id(1).open_on(disk).unwrap();
         let store = log.group::<Nodes>(GROUP).await.unwrap();
         let machine = Machine::default();
         let network = self.network.of(GROUP);

@@ -14,7 +14,11 @@ use crate::support::version::{entry, id, suite};
 use crate::support::{Nodes, Terms};
 
 fn options(mmap: bool) -> LogOptions {
-    LogOptions::new().wal(Options::new().segment_size(256 << 10).mmap(mmap)).purge_in_background(256 << 10)
+    LogOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(Options::new().segment_size(256 << 10).mmap(mmap))
+        .purge_in_background(256 << 10)
 }
 
 /// Creates a group for each case, all in one log.

@@ -49,7 +49,7 @@ impl Habits {
 
 impl Layer for Snapshots {
     fn open(self, disk: Arc<dyn Disk>, wal: Options) -> Opened {
-        let log = LogOptions::new().wal(wal).open_on(disk)?;
+        let log = LogOptions::new().first_start(true).node_id(1).wal(wal).open_on(disk)?;
         let runtime = Arc::new(tokio::runtime::Builder::new_current_thread().build()?);
         Ok(Box::new(Stores { groups: HashMap::new(), log, snapshots: self, runtime }))
     }
@@ -237,7 +237,12 @@ async fn a_member_that_has_filled_its_disk_frees_it() {
     let timeout = Some(Duration::from_secs(30));
     let disk = SimDisk::new();
     disk.set_space(Some(1 << 20));
-    let log = LogOptions::new().wal(Options::new().segment_size(64 << 10)).open_on(Arc::new(disk)).unwrap();
+    let log = LogOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(Options::new().segment_size(64 << 10))
+        .open_on(Arc::new(disk))
+        .unwrap();
     let config = Config {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: 0,

@@ -46,7 +46,10 @@ impl Hosts {
     pub(crate) async fn add(&mut self) -> Result<&Host, Failure> {
         let id = self.running.len() as u64 + 1;
         // All messages are equal, and compression would hide their cost.
-        let log = RaftOptions::new().node_id(id).wal(Options::new().compression(Compression::Never));
+        let log = RaftOptions::new()
+            .first_start(true)
+            .node_id(id)
+            .wal(Options::new().compression(Compression::Never));
         // `init` needs every listed host, so the fourth is listed only once it runs.
         let listed = &self.addresses[..id.max(3) as usize];
         let host = HostOptions::new().start_in(self.dir_of(id), log, listed.to_vec()).await?;

@@ -160,7 +160,10 @@ async fn a_log_that_is_stuck_or_poisoned_alerts() {
     let _installed = metrics::set_default_local_recorder(&recorder);
     // Without threads, nothing syncs this log unless a caller waits.
     let disk = SimDisk::new();
-    let options = RaftOptions::new().node_id(1).wal(Options::new().threads(false).segment_size(256 << 10));
+    let options = RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(Options::new().threads(false).segment_size(256 << 10));
     let log = options.open_on(Arc::new(disk.clone())).unwrap();
     let options = HostOptions::new().transport(Mesh::default().listen(&address(1)));
     let _host = options.start(log.clone(), [(1, address(1))]).await.unwrap();

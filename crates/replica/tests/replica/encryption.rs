@@ -59,7 +59,10 @@ struct Service {
 
 fn log_options(id: u64, wal: Options) -> RaftOptions {
     // Compression would hide a marker from the search.
-    RaftOptions::new().node_id(id).wal(wal.segment_size(256 << 10).compression(Compression::Never))
+    RaftOptions::new()
+        .first_start(true)
+        .node_id(id)
+        .wal(wal.segment_size(256 << 10).compression(Compression::Never))
 }
 
 impl Service {

@@ -20,7 +20,12 @@ async fn a_group_over_tcp_survives_a_restart() {
     let addresses = [1, 2, 3].map(|id| (id, free_address()));
     let start = async |id: u64| -> Host {
         let wal = Options::new().segment_size(1 << 20);
-        let log = RaftOptions::new().node_id(id).wal(wal).open(dir.path().join(id.to_string())).unwrap();
+        let log = RaftOptions::new()
+            .first_start(true)
+            .node_id(id)
+            .wal(wal)
+            .open(dir.path().join(id.to_string()))
+            .unwrap();
         // The three share a disk, and a slow one delays elections.
         let options = HostOptions::new().timeout(Duration::from_secs(60));
         options.start(log, addresses.clone()).await.unwrap()

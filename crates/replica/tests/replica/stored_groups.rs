@@ -51,7 +51,11 @@ impl Hosts {
         let mesh = Mesh::seeded(1);
         let mut started = Hosts { hosts: Vec::new(), replicas: BTreeMap::new() };
         for &id in ids {
-            let log = RaftOptions::new().node_id(id).open(dir.path().join(format!("host-{id}"))).unwrap();
+            let log = RaftOptions::new()
+                .first_start(true)
+                .node_id(id)
+                .open(dir.path().join(format!("host-{id}")))
+                .unwrap();
             let options = HostOptions::new().tick(TICK).timeout(Duration::from_secs(60));
             let options = options.transport(mesh.listen(&address(id)));
             started.hosts.push(options.start(log, (1..=3).map(|id| (id, address(id)))).await.unwrap());

@@ -109,7 +109,12 @@ impl Setup {
             // By default a burst leaves up to 16 spare files, which is the whole bound on space.
             wal = wal.spare_segments(2);
         }
-        RaftOptions::new().node_id(id).wal(wal).snapshot_chunk(1000).max_relocated_size(self.relocate)
+        RaftOptions::new()
+            .first_start(true)
+            .node_id(id)
+            .wal(wal)
+            .snapshot_chunk(1000)
+            .max_relocated_size(self.relocate)
     }
 
     /// Small enough that limits are reached, and that a batch fits into a segment.

@@ -35,7 +35,12 @@ pub fn run(input: &[u8]) {
         }
     }
     drop(wal);
-    let log = RaftOptions::new().node_id(1).wal(options()).snapshot_chunk(1000).open_on(shared(&disk));
+    let log = RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(options())
+        .snapshot_chunk(1000)
+        .open_on(shared(&disk));
     if let Ok(log) = log {
         look(&log);
     }

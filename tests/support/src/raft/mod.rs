@@ -11,7 +11,11 @@ use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
 pub const SEGMENT: u64 = 64 << 10;
 
 pub fn options() -> RaftOptions {
-    RaftOptions::new().node_id(1).wal(Options::new().segment_size(SEGMENT)).snapshot_chunk(4096)
+    RaftOptions::new()
+        .first_start(true)
+        .node_id(1)
+        .wal(Options::new().segment_size(SEGMENT))
+        .snapshot_chunk(4096)
 }
 
 /// A log in its own directory, which can be closed and reopened.
