@@ -336,7 +336,7 @@ impl HostOptions {
     ) -> Result<Host, Error> {
         check_settings(&self.settings)?;
         let limit = self.settings.max_set_aside;
-        // A replica on a new log has a new id, which no election counts until a leader registers it.
+        // A replica on a new log has a new id, whose vote counts only once it is registered.
         let log = log.create_by_default();
         let opening = tokio::task::spawn_blocking(move || open_log(&disk, log, limit));
         self.start(opening.await.map_err(Error::invalid)??, addresses).await
