@@ -145,7 +145,7 @@ impl<'a> Groups<'a> {
 
     /// Writes the records that belong to no group.
     pub(super) fn write_others(&self, at: &Path, options: &RaftOptions) -> Result<(), Failure> {
-        let log = options.clone().open(at)?;
+        let log = options.clone().first_start(true).open(at)?;
         let mut last: Option<Ticket> = None;
         for lsn in &self.others {
             let mut batch = log.wal().batch();
