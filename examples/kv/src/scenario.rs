@@ -69,24 +69,24 @@ impl Scenario {
         println!("{:>6.2} s  {what}", self.elapsed().as_secs_f64());
     }
 
-    /// Starts a node. Only its first start gets `--first-start`.
+    /// Starts a node.
     pub(crate) fn start(&mut self, id: u64) -> Fallible<()> {
-        let args = self.next_args(id)?;
-        self.cluster.start(id, &args)
-    }
-
-    fn next_args(&mut self, id: u64) -> Fallible<Vec<String>> {
-        let later = self.args.get_mut(&id).ok_or("no such node")?;
-        let args = later.clone();
-        later.retain(|arg| arg != "--first-start");
-        Ok(args)
+        self.cluster.start(id, self.args.get(&id).ok_or("no such node")?)
     }
 
     /// Starts the node that founds the groups. Its later starts must not do that again.
     pub(crate) fn start_founder(&mut self, id: u64) -> Fallible<()> {
-        let mut args = self.next_args(id)?;
+        let mut args = self.args.get(&id).ok_or("no such node")?.clone();
         args.push("--init".to_owned());
         self.cluster.start(id, &args)
+    }
+
+    /// Stops passing `--first-start` to a node that is up. Until then a kill may have interrupted
+    /// its first start, which must be repeated.
+    pub(crate) fn end_first_start(&mut self, id: u64) {
+        if let Some(args) = self.args.get_mut(&id) {
+            args.retain(|arg| arg != "--first-start");
+        }
     }
 
     /// The ids of the running nodes.

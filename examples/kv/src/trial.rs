@@ -86,6 +86,7 @@ pub fn run(trial: &Trial, plan: &Plan) -> Fallible<bool> {
         }
         wait_for_load(scenario, &load, plan.min_operations)?;
         // An injected bug shows either by the end of this step or in the final comparison.
+        FIRST.into_iter().for_each(|id| scenario.end_first_start(id));
         kill_all(scenario)?;
         if trial.fault.is_none() && plan.replaces_a_member {
             replace_a_member(scenario)?;
@@ -221,6 +222,7 @@ fn replace_a_member(scenario: &mut Scenario) -> Fallible<()> {
         scenario.start(JOINING)?;
     }
     wait_until_caught_up(scenario, JOINING)?;
+    scenario.end_first_start(JOINING);
     scenario.say(&format!(
         "node {JOINING} is a learner, and has caught up, in spite of {} times SIGKILL",
         scenario.groups().len()
