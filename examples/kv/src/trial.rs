@@ -79,6 +79,7 @@ pub fn run(trial: &Trial, plan: &Plan) -> Fallible<bool> {
     let args = nodes.iter().map(|&id| (id, node_args(id, trial.fault, plan))).collect();
     let scenario = &mut Scenario::new(cluster, plan.groups, args);
     cold_start(scenario, plan.max_terms)?;
+    FIRST.into_iter().for_each(|id| scenario.end_first_start(id));
     let done = load.during(|| {
         if trial.fault.is_none() {
             kill_leaders(scenario, plan.leader_kills)?;
@@ -86,7 +87,6 @@ pub fn run(trial: &Trial, plan: &Plan) -> Fallible<bool> {
         }
         wait_for_load(scenario, &load, plan.min_operations)?;
         // An injected bug shows either by the end of this step or in the final comparison.
-        FIRST.into_iter().for_each(|id| scenario.end_first_start(id));
         kill_all(scenario)?;
         if trial.fault.is_none() && plan.replaces_a_member {
             replace_a_member(scenario)?;
