@@ -550,7 +550,7 @@ mod raft {
     use seawall_test_support::raw_records;
 
     fn open(disk: Arc<HangingDisk>) -> RaftLog {
-        let log = RaftOptions::new().node_id(1).wal(options()).open_on(disk).unwrap();
+        let log = RaftOptions::new().first_start(true).node_id(1).wal(options()).open_on(disk).unwrap();
         for group in 1..=2 {
             log.create_group(group, ConfState::from((vec![1], vec![]))).unwrap();
         }

@@ -52,7 +52,7 @@ fn started(config: NodeConfig) -> NodeError {
 
 fn invalid_configs() -> Vec<Met> {
     let empty = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().node_id(1).open(empty.path()).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(1).open(empty.path()).unwrap();
     let twice = log.create_group(GROUP, ConfState::from((vec![1, 1], vec![]))).unwrap();
     vec![
         met(
@@ -399,7 +399,8 @@ fn storage_errors() -> Vec<Met> {
     vec![
         met(
             removed.node().save_snapshot(5, b"").unwrap_err(),
-            "group 7 does not exist in this log, or was removed; create it with `create_group`",
+            "group 7: the node has failed and is inactive: group 7 does not exist in this log, or was removed; create it \
+             with `create_group`. Fix the cause, then restart it",
         ),
         corruption_in_open_log(),
     ]

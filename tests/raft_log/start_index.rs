@@ -97,7 +97,9 @@ fn node_starts_from_applied_position() {
     node.append_committed(7, 41, 50, 3);
     node.before_and_after_reopen(|node| {
         let start = |config| seawall::raft::Node::new(config, node.group(7));
-        assert_eq!(start(NodeConfig::new(1)).unwrap().status().applied, 40);
+        // An empty state machine would lack the first 40 entries.
+        start(NodeConfig::new(1)).unwrap_err();
+        assert_eq!(start(NodeConfig::new(1).applied(40, 3)).unwrap().status().applied, 40);
         assert_eq!(start(NodeConfig::new(1).applied(47, 3)).unwrap().status().applied, 47);
         start(NodeConfig::new(1).applied(39, 3)).unwrap_err();
         start(NodeConfig::new(1).applied(47, 2)).unwrap_err();

@@ -101,7 +101,7 @@ impl Group for Member {
 
 async fn log_alone(groups: u64, span: Duration) -> Result<Figures, Failure> {
     let dir = tempfile::tempdir()?;
-    let log = Log::open_async(dir.path()).await?;
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await?;
     let heap = counting_allocator::allocated();
     let begun = Instant::now();
     let begin = (0..groups).map(async |id| {
@@ -127,7 +127,7 @@ async fn with_openraft(groups: u64, span: Duration) -> Result<Figures, Failure> 
     let config = Arc::new(config.validate()?);
     let network = Network::default();
     let dir = tempfile::tempdir()?;
-    let log = Log::open_async(dir.path()).await?;
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await?;
     let heap = counting_allocator::allocated();
     let begun = Instant::now();
     let begin = (0..groups).map(async |id| {

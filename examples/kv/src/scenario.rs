@@ -81,6 +81,14 @@ impl Scenario {
         self.cluster.start(id, &args)
     }
 
+    /// Stops passing `--first-start` to a node that is up. Until then a kill may have interrupted
+    /// its first start, which must be repeated.
+    pub(crate) fn end_first_start(&mut self, id: u64) {
+        if let Some(args) = self.args.get_mut(&id) {
+            args.retain(|arg| arg != "--first-start");
+        }
+    }
+
     /// The ids of the running nodes.
     pub(crate) fn running(&self) -> Vec<u64> {
         self.cluster.running.keys().copied().collect()

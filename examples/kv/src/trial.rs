@@ -79,6 +79,7 @@ pub fn run(trial: &Trial, plan: &Plan) -> Fallible<bool> {
     let args = nodes.iter().map(|&id| (id, node_args(id, trial.fault, plan))).collect();
     let scenario = &mut Scenario::new(cluster, plan.groups, args);
     cold_start(scenario, plan.max_terms)?;
+    FIRST.into_iter().for_each(|id| scenario.end_first_start(id));
     let done = load.during(|| {
         if trial.fault.is_none() {
             kill_leaders(scenario, plan.leader_kills)?;
@@ -106,6 +107,7 @@ pub fn run(trial: &Trial, plan: &Plan) -> Fallible<bool> {
 /// The arguments of a node: the bug to inject, if any, and the members of a new cluster.
 fn node_args(id: u64, fault: Option<Fault>, plan: &Plan) -> Vec<String> {
     let mut args = plan.node_args.clone();
+    args.push("--first-start".to_owned());
     if let Some(fault) = fault {
         args.extend(["--fault".to_owned(), fault.name().to_owned()]);
     }
@@ -220,6 +222,7 @@ fn replace_a_member(scenario: &mut Scenario) -> Fallible<()> {
         scenario.start(JOINING)?;
     }
     wait_until_caught_up(scenario, JOINING)?;
+    scenario.end_first_start(JOINING);
     scenario.say(&format!(
         "node {JOINING} is a learner, and has caught up, in spite of {} times SIGKILL",
         scenario.groups().len()

@@ -54,7 +54,7 @@ const MAX_ENTRIES: u64 = 1 << 16;
 ///
 /// # let dir = tempfile::tempdir()?;
 /// # let logger = slog::Logger::root(slog::Discard, slog::o!());
-/// let log = RaftOptions::new().node_id(1).open(dir.path())?;
+/// let log = RaftOptions::new().first_start(true).open(dir.path())?;
 /// let storage = log.create_group(7, ConfState::from((vec![1], vec![])))?;
 /// let mut raw = RawNode::new(&Config::new(1), SafeStorage::new(storage), &logger)?;
 /// log.remove_group(7)?;

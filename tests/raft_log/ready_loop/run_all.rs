@@ -107,7 +107,7 @@ impl Server {
 
 fn open(disk: Arc<dyn Disk>) -> RaftLog {
     let wal = Options::new().segment_size(4 << 20).idle_marker(Duration::from_secs(3600));
-    RaftOptions::new().wal(wal).open_on(disk).unwrap()
+    RaftOptions::new().first_start(true).wal(wal).open_on(disk).unwrap()
 }
 
 fn create(log: &RaftLog, count: u64, id: u64, members: &ConfState) -> Vec<Member> {
@@ -259,9 +259,10 @@ fn a_failed_apply_stops_the_loop() {
     members[0].ready_loop.checkpoint_every(1);
     members[0].propose(b"", b"poison").unwrap();
     assert_eq!(ReadyLoop::run_all(&mut server, &mut members, 0).len(), 1);
+    let snapshots_before = server.snapshots;
 
     let failures = ReadyLoop::run_all(&mut server, &mut members, 0);
-    assert_eq!(server.snapshots, 0);
+    assert_eq!(server.snapshots, snapshots_before);
     assert!(matches!(
         failures[..],
         [GroupFailure::Stopped { error: Error::NotApplied { index: 2, .. }, .. }]

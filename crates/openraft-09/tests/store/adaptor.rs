@@ -128,7 +128,7 @@ impl StoreBuilder<Nodes, Half, Half, ()> for Builder {
 fn adapted_raft_storage_passes_the_suite() {
     let dir = tempfile::tempdir().unwrap();
     Suite::test_all(Builder(
-        LogOptions::new().durable_state_machines(true).open(dir.path()).unwrap(),
+        LogOptions::new().durable_state_machines(true).first_start(true).node_id(1).open(dir.path()).unwrap(),
         AtomicU64::new(1),
     ))
     .unwrap();
@@ -139,7 +139,13 @@ fn adapted_raft_storage_passes_the_suite() {
 #[tokio::test]
 async fn copy_ignores_entries_before_the_purge_point() {
     let dir = tempfile::tempdir().unwrap();
-    let log = LogOptions::new().durable_state_machines(true).open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new()
+        .durable_state_machines(true)
+        .first_start(true)
+        .node_id(1)
+        .open_async(dir.path())
+        .await
+        .unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.save_vote(&Vote::new_committed(2, 1)).await.unwrap();
     store.purge(id(2, 1, 50)).await.unwrap();

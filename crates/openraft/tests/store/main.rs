@@ -12,6 +12,7 @@ mod defaults;
 mod disk;
 mod dropped;
 mod encodings;
+mod first_start;
 mod golden_files;
 mod isolated;
 mod migrate;

@@ -16,6 +16,8 @@ use crate::support::{Nodes, Terms};
 fn options(mmap: bool) -> LogOptions {
     LogOptions::new()
         .durable_state_machines(true)
+        .first_start(true)
+        .node_id(1)
         .wal(Options::new().segment_size(256 << 10).mmap(mmap))
         .purge_in_background(256 << 10)
 }

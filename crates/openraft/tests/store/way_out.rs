@@ -49,7 +49,12 @@ impl Habits {
 
 impl Layer for Snapshots {
     fn open(self, disk: Arc<dyn Disk>, wal: Options) -> Opened {
-        let log = LogOptions::new().durable_state_machines(true).wal(wal).open_on(disk)?;
+        let log = LogOptions::new()
+            .durable_state_machines(true)
+            .first_start(true)
+            .node_id(1)
+            .wal(wal)
+            .open_on(disk)?;
         let runtime = Arc::new(tokio::runtime::Builder::new_current_thread().build()?);
         Ok(Box::new(Stores { groups: HashMap::new(), log, snapshots: self, runtime }))
     }
@@ -239,6 +244,8 @@ async fn a_member_that_has_filled_its_disk_frees_it() {
     disk.set_space(Some(1 << 20));
     let log = LogOptions::new()
         .durable_state_machines(true)
+        .first_start(true)
+        .node_id(1)
         .wal(Options::new().segment_size(64 << 10))
         .open_on(Arc::new(disk))
         .unwrap();

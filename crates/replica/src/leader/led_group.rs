@@ -36,6 +36,7 @@ impl LedGroup<'_> {
             has_entries_to_apply: self.node.has_entries_to_apply(),
             leader: self.node.leader(),
             is_quiescent: false,
+            is_leaving: false,
             fork_term: fork_term(self.node),
         };
         let mut actions = Vec::new();

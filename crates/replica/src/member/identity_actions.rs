@@ -48,6 +48,7 @@ impl Member {
             // A node that has failed may still name itself.
             leader: self.node.leader().filter(|id| *id != self.node.id() || self.node.is_leader()),
             is_quiescent: self.is_quiescent(),
+            is_leaving: self.node.is_leaving(),
             fork_term: fork_term(&self.node),
         }
     }

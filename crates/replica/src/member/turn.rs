@@ -230,6 +230,10 @@ impl Member {
         if let Some(output) = output {
             self.act_on(output, clock);
         }
+        // Its peers drop a former member's Raft messages, so it has to ask them as a host.
+        if self.node.is_leaving() {
+            self.tell_identity(IdentityEvent::RemovalApplied);
+        }
         self.confirm_pause();
         self.queue.capture_view_if_wanted();
         self.review_quiescence(clock.hosts());

@@ -47,15 +47,30 @@ pub struct NodeConfig {
 
 impl fmt::Debug for NodeConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Raft's `Config` has no `Debug`.
         f.debug_struct("NodeConfig")
             .field("id", &self.raft.id)
             .field("applied", &self.applied)
+            .field("election_tick", &self.raft.election_tick)
+            .field("heartbeat_tick", &self.raft.heartbeat_tick)
+            .field("stuck_tick", &self.stuck_tick)
+            .field("pre_vote", &self.raft.pre_vote)
+            .field("check_quorum", &self.raft.check_quorum)
+            .field("repairs", &self.repairs)
+            .field("transfers", &self.transfers)
+            .field("max_message_size", &self.raft.max_size_per_msg)
+            .field("max_inflight_messages", &self.raft.max_inflight_msgs)
+            .field("max_uncommitted_size", &self.raft.max_uncommitted_size)
+            .field("max_apply_size", &self.raft.max_committed_size_per_ready)
+            .field("max_entry_size", &self.max_entry_size)
+            .field("max_unwritten_size", &self.max_unwritten_size)
+            .field("max_unapplied_size", &self.max_unapplied_size)
             .finish_non_exhaustive()
     }
 }
 
 impl NodeConfig {
-    /// The configuration of the node with this id.
+    /// The configuration of the node with this id, which must be the same at every start.
     ///
     /// Defaults: elections after 10 to 20 ticks, a heartbeat each tick, pre-vote and check-quorum
     /// on.

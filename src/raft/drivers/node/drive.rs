@@ -269,7 +269,7 @@ impl Node {
     #[inline]
     fn end_drive(&mut self) -> NodeResult<Option<Output>> {
         self.check_log()?;
-        let is_removed = self.member.core.members().removal().is_confirmed();
+        let is_removed = self.member.core.members().removal.is_confirmed();
         self.member.out.removed = is_removed && !self.was_removed;
         self.was_removed = is_removed;
         if self.member.out.is_empty() {

@@ -282,7 +282,7 @@ impl Node {
     /// # use raft::eraftpb::ConfState;
     /// # use seawall::raft::{Node, NodeConfig, RaftOptions};
     /// # let dir = tempfile::tempdir().unwrap();
-    /// # let log = RaftOptions::new().node_id(1).open(dir.path())?;
+    /// # let log = RaftOptions::new().first_start(true).open(dir.path())?;
     /// # let mut node = Node::new(NodeConfig::new(1), log.create_group(7, ConfState::from((vec![1], vec![])))?)?;
     /// # node.campaign()?;
     /// # while !node.is_leader() || node.status().applied == 0 {

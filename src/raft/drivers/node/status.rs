@@ -294,6 +294,13 @@ impl Node {
         self.member.core.members().newest_index()
     }
 
+    /// Whether this node has applied its removal, and waits for a leader to confirm it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        self.member.core.members().removal.unconfirmed().is_some()
+    }
+
     /// This node's membership under the configuration currently in effect on it.
     #[doc(hidden)]
     #[must_use]

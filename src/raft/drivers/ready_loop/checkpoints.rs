@@ -157,7 +157,7 @@ impl ReadyLoop {
     pub fn checkpoint_durable(&mut self, raw: &RawNode<SafeStorage>, index: u64, keep: u64) -> Result<()> {
         self.check(raw)?;
         self.check_handed_out(index)?;
-        if self.writer.confirm_install(index) {
+        if self.writer.install.confirm(index) {
             return Ok(());
         }
         let _attempt = self.requests.begin_attempt(index);
@@ -224,7 +224,7 @@ impl ReadyLoop {
     fn prepare_snapshot(&mut self, index: u64) -> Result<Option<ConfState>> {
         self.check_handed_out(index)?;
         self.writer.write_bookkeeping_now()?;
-        Ok(self.writer.members().at(index).cloned())
+        Ok(self.writer.members.at(index).cloned())
     }
 
     /// The last entry that a checkpoint at `index` compacts at once. If that leaves entries for the

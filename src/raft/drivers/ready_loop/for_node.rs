@@ -35,15 +35,15 @@ impl ReadyLoop {
 
     #[inline]
     pub(in crate::raft) fn applying(&self) -> &Applying {
-        self.writer.applying()
+        &self.writer.applying
     }
 
     pub(in crate::raft) fn members(&self) -> &Members {
-        self.writer.members()
+        &self.writer.members
     }
 
     pub(in crate::raft) fn forgotten(&self) -> Option<Forgotten> {
-        self.writer.lost().known()
+        self.writer.lost.known()
     }
 
     pub(in crate::raft) fn transfers(&self) -> &Transfers {
@@ -57,18 +57,18 @@ impl ReadyLoop {
     /// Whether the loop has nothing to write or to wait for, not even the sync of a commit index.
     pub(in crate::raft) fn is_settled(&self, raw: &Raw) -> bool {
         self.writer.is_idle(raw)
-            && self.writer.persists().is_idle()
+            && self.writer.persists.is_idle()
             && !self.is_installing()
             && !self.is_restricted()
     }
 
     /// Whether a database has yet to install a snapshot, or the log after it.
     pub(in crate::raft) fn is_installing(&self) -> bool {
-        self.writer.install().is_in_progress()
+        self.writer.install.is_in_progress()
     }
 
     pub(in crate::raft) fn is_writing_snapshot(&self) -> bool {
-        self.writer.persists().is_writing_snapshot()
+        self.writer.persists.is_writing_snapshot()
     }
 
     /// Whether committed entries are on their way to the application.
@@ -102,7 +102,7 @@ impl ReadyLoop {
 
     /// Leaves committed entries in the log, or hands them out again.
     pub(in crate::raft) fn pause_applying(&mut self, is_paused: bool) {
-        self.writer.applying_mut().is_paused = is_paused;
+        self.writer.applying.is_paused = is_paused;
     }
 
     /// Follows direct calls of raft, which may have restarted the timer that counts its ticks.
@@ -112,14 +112,14 @@ impl ReadyLoop {
 
     /// Acts on raft's tick, and asks for a sync of the positions that no other write has synced.
     pub(in crate::raft) fn note_tick(&mut self, raw: &mut Raw) -> Result<()> {
-        self.writer.persists_mut().sync_commit_index();
+        self.writer.persists.sync_commit_index();
         self.prepare(raw)
     }
 
     /// Records that the state machine has applied the work up to `index`, whose changes of the
     /// members then take effect. Returns those that raft has ignored.
     pub(in crate::raft) fn report_applied(&mut self, raw: &mut Raw, index: u64) -> Vec<IgnoredChange> {
-        let ignored = self.writer.members_mut().apply_up_to(raw, index);
+        let ignored = self.writer.members.apply_up_to(raw, index);
         self.writer.note_applied(raw, index);
         ignored
     }
@@ -127,8 +127,8 @@ impl ReadyLoop {
     /// Records that a database has made the applied entries up to `index` durable. The group's next
     /// write stores that.
     pub(in crate::raft) fn report_durable(&mut self, index: u64) {
-        self.writer.confirm_install(index);
-        let durable = &mut self.writer.applying_mut().durable;
+        self.writer.install.confirm(index);
+        let durable = &mut self.writer.applying.durable;
         *durable = durable.map(|before| before.max(index));
     }
 
@@ -151,7 +151,7 @@ impl ReadyLoop {
     /// Whether a write of this size would not block. Otherwise the waker is woken when it can
     /// proceed.
     pub(in crate::raft) fn has_buffer_space(&mut self, raw: &Raw, bytes: u64) -> bool {
-        self.writer.persists_mut().has_buffer_space(raw.store().group().shared().wal(), bytes)
+        self.writer.persists.has_buffer_space(raw.store().group().shared().wal(), bytes)
     }
 
     /// Hands out a snapshot of a prefix of the log, once the write with this ticket is durable.
@@ -161,7 +161,7 @@ impl ReadyLoop {
 
     /// Begins again with the members of such a snapshot, which hold from `index` on.
     pub(in crate::raft) fn adopt_members(&mut self, id: u64, index: u64, members: &ConfState) {
-        self.writer.members_mut().note_snapshot(id, index, members);
+        self.writer.members.note_snapshot(id, index, members);
     }
 
     /// Waits until the oldest write, or else a snapshot's file, is durable.

@@ -210,7 +210,7 @@ fn finish_round<H: GroupHandler>(active: &mut Active<impl DerefMut<Target = H::M
     }
     let (ready_loop, raw) = H::parts(&mut active.member);
     let writer = &mut ready_loop.writer;
-    if writer.persists().len() > 0 && pace == Pace::Wait && !writer.is_async() {
+    if writer.persists.len() > 0 && pace == Pace::Wait && !writer.is_async() {
         if let Err(e) = writer.wait_for_all(raw) {
             // The next round reports it.
             writer.fail(e);
@@ -226,7 +226,7 @@ fn finish_round<H: GroupHandler>(active: &mut Active<impl DerefMut<Target = H::M
 #[cold]
 fn stop_unapplied(ready_loop: &mut ReadyLoop) {
     let writer = &mut ready_loop.writer;
-    writer.fail(Error::NotApplied { group: writer.storage().id(), index: writer.applying().handed_out });
+    writer.fail(Error::NotApplied { group: writer.storage().id(), index: writer.applying.handed_out });
 }
 
 impl<H: GroupHandler> Run<'_, H> {
@@ -276,7 +276,7 @@ impl<H: GroupHandler> Run<'_, H> {
                 let writer = &ready_loop.writer;
                 let thread = writer.storage().shared().snapshot_thread();
                 ready_loop.saving =
-                    Some(thread.submit(Job::Save(checkpoint), writer.persists().waker().cloned()));
+                    Some(thread.submit(Job::Save(checkpoint), writer.persists.waker().cloned()));
             }
             Ok(None) => {}
             Err(error) => self.fail_checkpoint(ready_loop, error),

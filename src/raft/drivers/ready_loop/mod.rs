@@ -154,7 +154,7 @@ impl ReadyLoop {
         }
         poll_fn(|cx| {
             self.writer.storage().shared().check_opener()?;
-            self.writer.persists_mut().set_waker(cx.waker());
+            self.writer.persists.set_waker(cx.waker());
             match self.try_next(raw) {
                 Ok(None) if !self.is_idle(raw) => {
                     // A read that has just finished wakes only the waker of `set_waker`.
@@ -191,7 +191,7 @@ impl ReadyLoop {
     /// slow read cannot delay the ticks of other groups.
     pub fn set_waker(&mut self, raw: &mut RawNode<SafeStorage>, waker: &Waker) {
         if self.writer.storage().shared().is_here() {
-            self.writer.persists_mut().set_waker(waker);
+            self.writer.persists.set_waker(waker);
             raw.mut_store().fetch_in_background(waker);
         }
     }
@@ -244,14 +244,14 @@ impl ReadyLoop {
         }
         loop {
             self.writer.store_state()?;
-            if !self.writer.has_work() && self.writer.face() == Face::ReadyLoop {
+            if !self.writer.has_work() && self.writer.face == Face::ReadyLoop {
                 self.request_checkpoint(raw)?;
             }
             if self.writer.may_pop_work() {
                 return Ok(true);
             }
             if make_progress(&mut self.writer, raw)? == Progress::None {
-                self.writer.persists_mut().end_turn();
+                self.writer.persists.end_turn();
                 return self.writer.check(raw).map(|()| false);
             }
             self.clock.skip(&raw.raft);
@@ -279,7 +279,7 @@ impl ReadyLoop {
     /// Whether the member has lost data, or waits for the confirmation of its removal.
     #[inline]
     fn is_restricted(&self) -> bool {
-        self.writer.lost().is_marked() || self.writer.members().removal().unconfirmed().is_some()
+        self.writer.lost.is_marked() || self.writer.members.removal.unconfirmed().is_some()
     }
 
     /// Checks the `RawNode` and the log, tells raft about entries that were fetched, and acts on
@@ -302,11 +302,11 @@ impl ReadyLoop {
             SafeStorage::deliver_fetched(raw)?;
         }
         let ticks = self.clock.take_ticks(&raw.raft);
-        if self.writer.lost().is_marked() {
+        if self.writer.lost.is_marked() {
             self.abstain(raw);
-            self.writer.lost_mut().clear_if_recovered(&raw.raft);
+            self.writer.lost.clear_if_recovered(&raw.raft);
         }
-        if self.writer.members().removal().unconfirmed().is_some() {
+        if self.writer.members.removal.unconfirmed().is_some() {
             self.writer.review_removal(raw, ticks);
         }
         self.snapshot_request.review(&mut raw.raft);
@@ -341,7 +341,7 @@ impl ReadyLoop {
     /// Records that the oldest work is about to be handed out.
     #[inline(always)]
     fn note_oldest_work(&mut self, raw: &mut RawNode<SafeStorage>) {
-        let saves_checkpoints = self.writer.face() == Face::ReadyLoop;
+        let saves_checkpoints = self.writer.face == Face::ReadyLoop;
         let Some(work) = self.writer.oldest_work() else { return };
         match work {
             Work::Send(messages) => {
@@ -373,9 +373,9 @@ impl ReadyLoop {
 
     #[inline(always)]
     fn note_handed_out(&mut self, raw: &mut RawNode<SafeStorage>, index: u64) {
-        self.writer.applying_mut().handed_out = index;
+        self.writer.applying.handed_out = index;
         self.handed_out.store(index, Ordering::Release);
-        if self.writer.face() == Face::ReadyLoop {
+        if self.writer.face == Face::ReadyLoop {
             self.writer.note_applied(raw, index);
         }
     }
@@ -386,7 +386,7 @@ impl ReadyLoop {
         if !self.unsaved.is_empty() || self.deferred.is_some() {
             self.compact_if_due(raw)?;
         }
-        let members_index = self.writer.members().newest_index();
+        let members_index = self.writer.members.newest_index();
         if !self.requests.may_be_due(&raw.raft, members_index) || self.must_delay_checkpoint() {
             return Ok(());
         }
@@ -394,7 +394,7 @@ impl ReadyLoop {
             &raw.raft,
             self.applied(),
             members_index,
-            self.writer.install().is_in_database(),
+            self.writer.install.is_in_database(),
         )? {
             self.writer.queue_checkpoint();
         }
@@ -417,7 +417,7 @@ impl ReadyLoop {
     /// its work at once is at this index.
     #[must_use]
     pub fn applied(&self) -> u64 {
-        self.writer.applying().applied
+        self.writer.applying.applied
     }
 
     /// What a configuration change in a [`Work::Apply`] has done. The answer is the same on every
@@ -432,7 +432,7 @@ impl ReadyLoop {
         if entry.get_entry_type() == EntryType::EntryNormal || entry.index > self.applied() {
             return None;
         }
-        self.writer.members().outcome(entry.index)
+        self.writer.members.outcome(entry.index)
     }
 
     /// Adds a key (`docs/log/keys.md`) to the loop's next write, atomically with the entries and

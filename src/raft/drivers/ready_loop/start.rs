@@ -174,10 +174,8 @@ pub(in crate::raft) fn claim(config: &Config, storage: &GroupStorage) -> Result<
         return Err(refuse(StartProblem::InvalidConfig { why: "election_tick is out of range".to_owned() }));
     }
     config.validate().map_err(|e| invalid_config(group, &e))?;
-    if let Some(owner) = storage.log().node_id().filter(|owner| *owner != config.id) {
-        return Err(refuse(StartProblem::OtherNode { configured: config.id, owner }));
-    }
     let drive = storage.shared().drive(group).ok_or(refuse(StartProblem::AlreadyDriven))?;
+    storage.bind_member(config.id)?;
     unmark_new_member(storage, config.id)?;
     Ok(drive)
 }

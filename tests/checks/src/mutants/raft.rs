@@ -8,7 +8,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("DropWithoutQuorum", "a member votes as if it lacked its corrupt entry",
         &[at("node", &["healing::"])], &[
         edit("src/raft/drivers/node/healing/uncommitted_suffix.rs",
-            "kept.is_some_and(|kept| has(&request, kept))", "self.lacks_uncommitted_entry()"),
+            "kept.is_some_and(|kept| has(&request, kept))", "self.lacks_uncommitted_entry(member)"),
     ]),
     mutant("SnapshotChunk", "a chunk's checksum is not compared", &[at(UNIT_TESTS, &["raft::store::snapshot"])], &[
         edit("src/raft/store/snapshot/source.rs", "if «sum_of_chunk != sum»", "false"),
@@ -43,10 +43,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("SnapshotOrder", "the log installs a snapshot before a durable state machine does",
         &[at("node", &["snapshots::state_machine_installs_before_log"])], &[
-        edit("src/raft/drivers/node/drive.rs",
-            "self.storage.snapshot_policy() == SnapshotPolicy::Kept", "true"),
-        edit("src/raft/drivers/node/snapshot/install.rs",
-            "self.storage.snapshot_policy() == SnapshotPolicy::OnDemand", "false"),
+        edit("src/raft/drivers/ready_loop/writer/mod.rs", "if «is_database» && matches!", "false"),
+        edit("src/raft/drivers/ready_loop/writer/mod.rs", "!matches!(self.install.next_step(pending), Step::Wait)", "true"),
     ]),
     mutant("ErrorToRaft", "raft-rs is given an error that makes it panic",
         &[at("node", &["fault_isolation::w17_corrupt_entry_fails_applying_node"])], &[
@@ -54,42 +52,33 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.record_error(e, Ok(purpose.stand_in()))", "Err(e.into())"),
     ]),
     mutant("ForgottenVote", "a node votes after losing acknowledged data",
-        &[at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"])], &[
-        edit("src/raft/drivers/node/data_loss.rs", "self.known.is_none()", "true"),
+        &[at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"]),
+          at("raft_log", &["ready_loop::data_loss::a_member_that_was_emptied_does_not_vote"])], &[
+        edit("src/raft/drivers/ready_loop/lost_data.rs", "_ if «is_about_votes(&m)» =>", "false"),
+    ]),
+    mutant("MarkForgotten", "a member that has lost data votes after a restart",
+        &[at("raft_log", &["ready_loop::data_loss::a_restart_does_not_let"])], &[
+        edit("src/raft/drivers/ready_loop/lost_data.rs", "self.is_unstored |= «mark != self.known»", "false"),
+    ]),
+    mutant("MarkedConfirmsRead", "a member that has lost data confirms a read of a deposed leader",
+        &[at("raft_log", &["ready_loop::data_loss::a_marked_member_does_not_confirm"])], &[
+        edit("src/raft/drivers/ready_loop/lost_data.rs", "m.clear_context()", "()"),
     ]),
     mutant("ChangeRevealedEarly", "a leader reveals a committed change before its commit index is durable",
-        &[at("raft_log", &["ready_loop::members::a_leader_that_has_revealed"]),
-          at("node", &["members::a_leader_that_has_revealed"])], &[
-        edit("src/raft/drivers/driving/readys.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
+        &[at("raft_log", &["ready_loop::members::a_leader_that_has_revealed"])], &[
+        edit("src/raft/drivers/ready_loop/writer/readys.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
     ]),
-    mutant("MarkedAtOnce", "a burst of late heartbeats marks a member as having lost data",
-        &[at("raft_log", &["ready_loop::data_loss::late_heartbeats"])], &[
-        edit("src/raft/drivers/ready_loop/suspicion.rs", "claim.age >= timeout", "true"),
+    mutant("DeletedEarly", "a member learns of its removal while the others still need its vote",
+        &[at("raft_log", &["ready_loop::members::a_member_learns_of_its_removal"])], &[
+        edit("src/raft/drivers/ready_loop/members/removal.rs", "self.commit >= removal.index", "true"),
     ]),
-    mutant("SuspectVotes", "a member that may have lost data votes once its leader is silent",
-        &[at("raft_log", &["ready_loop::data_loss::a_member_that_was_emptied_does_not_vote"])], &[
-        edit("src/raft/drivers/ready_loop/suspicion.rs",
-            "may_be_voter && !claim.stored.has_other_leader", "false"),
-    ]),
-    mutant("ClaimForgotten", "a member that may have lost data votes after a restart",
-        &[at("raft_log", &["ready_loop::data_loss::a_restart_does_not_let"])], &[
-        edit("src/raft/drivers/ready_loop/suspicion.rs", "claims != self.in_log", "false"),
-    ]),
-    mutant("SuspectForGood", "a stray heartbeat of a healthy follower keeps a member from voting",
-        &[at("raft_log", &["ready_loop::data_loss::one_stray_heartbeat"])], &[
-        edit("src/raft/drivers/ready_loop/suspicion.rs", "self.stored.has_other_leader = «true»", "false"),
-    ]),
-    mutant("SuspectHelpsDeposed", "a member that may have lost its term acknowledges a deposed leader's entries",
-        &[at("raft_log", &["ready_loop::data_loss::a_suspect_does_not_help"])], &[
-        edit("src/raft/drivers/ready_loop/suspicion.rs", "term < self.stored.term && «self.is_fresh(timeout)»", "false"),
-    ]),
-    mutant("SuspicionEndsAtOnce", "a reordered heartbeat lets a member that has lost data vote",
-        &[at("raft_log", &["ready_loop::data_loss::a_reordered_heartbeat"])], &[
-        edit("src/raft/drivers/ready_loop/suspicion.rs", "self.is_contradicted && «!self.is_fresh(timeout)»", "true"),
+    mutant("FailedApplyIgnored", "a state machine that has missed an entry goes on",
+        &[at("raft_log", &["ready_loop::run_all::a_failed_apply"])], &[
+        edit("src/raft/drivers/ready_loop/many_groups.rs", "«»let writer = &mut ready_loop.writer; writer.fail(", "return;"),
     ]),
     mutant("MessagesEarly", "votes and acknowledgements do not wait for the ticket",
         &[at("node", &["durability::"]), SIMULATOR], &[
-        edit("src/raft/drivers/driving/pending_writes.rs",
+        edit("src/raft/drivers/ready_loop/writer/pending_writes.rs",
             "move_all(ready.take_persisted_messages(), «&mut item.messages»)", "&mut early"),
     ]),
 ];

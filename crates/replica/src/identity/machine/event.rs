@@ -50,6 +50,8 @@ pub(crate) struct RaftFacts {
     pub(crate) has_entries_to_apply: bool,
     pub(crate) leader: Option<u64>,
     pub(crate) is_quiescent: bool,
+    /// The member has applied its removal, and the others may still need its vote.
+    pub(crate) is_leaving: bool,
     /// See [`fork_term`](crate::util::fork::fork_term).
     pub(crate) fork_term: Option<u64>,
 }

@@ -74,7 +74,7 @@ impl Identity {
         self.removal.is_unconfirmed &= !is_listed;
         if self.removal.is_unconfirmed {
             let is_current = self.removal.leader_commit.is_some_and(|commit| step.raft.applied >= commit);
-            if is_current {
+            if is_current && !step.raft.is_leaving {
                 return step.push(Action::EndAsRemoved);
             }
         }

@@ -138,6 +138,7 @@ impl RaftReplica {
             has_entries_to_apply: self.applied < self.commit,
             leader: self.is_leader().then(|| self.member()),
             is_quiescent: false,
+            is_leaving: false,
             fork_term: Some(0),
         }
     }

@@ -158,7 +158,7 @@ impl ReadyLoop {
     }
 
     fn check_may_campaign(&self, raw: &RawNode<SafeStorage>, asked_by: u64) -> Result<(), Refusal> {
-        if self.writer.lost().is_marked() {
+        if self.writer.lost.is_marked() {
             return Err(self.has_lost_data(asked_by));
         }
         self.writer.guard(raw).check_may_elect()
@@ -208,7 +208,7 @@ impl ReadyLoop {
         let was_pending = raw.snap().map(|pending| pending.get_metadata().index);
         let proof = self.deliver(raw, message)?;
         if raw.snap().map(|pending| pending.get_metadata().index) != was_pending {
-            self.writer.incoming_mut().admit(admitted);
+            self.writer.incoming.admit(admitted);
         }
         Ok(proof)
     }
@@ -223,11 +223,11 @@ impl ReadyLoop {
     ) -> Result<Option<Proof>, Refusal> {
         match message.get_msg_type() {
             MessageType::MsgAppend if message.term >= raw.raft.term => {
-                self.writer.lost_mut().note_append(&message);
-                self.writer.members_mut().removal_mut().note_leader(&message);
+                self.writer.lost.note_append(&message);
+                self.writer.members.removal.note_leader(&message);
             }
             MessageType::MsgAppendResponse if self.outgoing.has_transfers() => note_delivery(raw, &message),
-            MessageType::MsgHeartbeat => self.writer.members_mut().removal_mut().note_leader(&message),
+            MessageType::MsgHeartbeat => self.writer.members.removal.note_leader(&message),
             MessageType::MsgTimeoutNow => self.check_may_campaign(raw, message.from)?,
             MessageType::MsgRequestPreVote | MessageType::MsgSnapshot
                 if self.writer.guard(raw).must_ignore(&message) =>
@@ -239,7 +239,7 @@ impl ReadyLoop {
         }
         self.clock.count(&raw.raft);
         let proof = find_proof(&raw.raft, &message);
-        let outcome = if proof.is_none() && !self.writer.lost().is_marked() {
+        let outcome = if proof.is_none() && !self.writer.lost.is_marked() {
             // `RawNode::step` would only repeat the checks for a local type and an unknown peer.
             raw.raft.step(message)
         } else {
@@ -258,7 +258,7 @@ impl ReadyLoop {
         proof: Option<Proof>,
     ) -> ::raft::Result<()> {
         if let Some(proof) = proof {
-            self.writer.lost_mut().prove(&mut raw.raft, proof);
+            self.writer.lost.prove(&mut raw.raft, proof);
             self.abstain(raw);
             // The leader of an earlier term may be deposed, and must get no help with a commit or a
             // read.

@@ -71,7 +71,7 @@ pub(in crate::raft) struct Members {
     previous_change: u64,
     /// The committed changes that are not applied yet, oldest first.
     unapplied: VecDeque<Entry>,
-    removal: Removal,
+    pub(in crate::raft) removal: Removal,
 }
 
 /// Applies the change in a committed entry, and returns the new configuration.
@@ -138,16 +138,6 @@ impl Members {
             unapplied: VecDeque::new(),
             removal,
         })
-    }
-
-    #[inline]
-    pub(in crate::raft) fn removal(&self) -> &Removal {
-        &self.removal
-    }
-
-    #[inline]
-    pub(in crate::raft) fn removal_mut(&mut self) -> &mut Removal {
-        &mut self.removal
     }
 
     /// The members as of `index`, if they are still known.
@@ -312,7 +302,7 @@ mod tests {
 
     #[test]
     fn a_newer_history_is_refused() {
-        let log = RaftOptions::new().open_on(Arc::new(SimDisk::new())).unwrap();
+        let log = RaftOptions::new().first_start(true).open_on(Arc::new(SimDisk::new())).unwrap();
         let storage = log.create_group(7, ConfState::from((vec![1], vec![]))).unwrap();
         let mut batch = log.batch();
         batch.put(7, MEMBER_HISTORY, &[VERSION + 1]).unwrap();

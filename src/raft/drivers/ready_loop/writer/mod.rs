@@ -89,21 +89,22 @@ enum Bookkeeping {
     Postponed,
 }
 
+/// The public parts guard their own invariants.
 pub(in crate::raft) struct ReadyWriter {
     storage: GroupStorage,
-    face: Face,
+    pub(super) face: Face,
     /// The work that the application has not taken yet, oldest first.
     work: VecDeque<Work>,
-    applying: Applying,
     readys: Readys,
-    persists: Persists,
-    members: Members,
-    lost: DataLoss,
     keys: WaitingKeys,
     positions: Positions,
-    incoming: Incoming,
-    install: Install,
     failed: Option<Error>,
+    pub(super) applying: Applying,
+    pub(super) persists: Persists,
+    pub(super) members: Members,
+    pub(super) lost: DataLoss,
+    pub(super) incoming: Incoming,
+    pub(super) install: Install,
 }
 
 /// Starting, and the loop's state.
@@ -145,56 +146,6 @@ impl ReadyWriter {
         &self.storage
     }
 
-    #[inline]
-    pub(super) fn face(&self) -> Face {
-        self.face
-    }
-
-    #[inline]
-    pub(super) fn applying(&self) -> &Applying {
-        &self.applying
-    }
-
-    pub(super) fn applying_mut(&mut self) -> &mut Applying {
-        &mut self.applying
-    }
-
-    #[inline]
-    pub(super) fn members(&self) -> &Members {
-        &self.members
-    }
-
-    #[inline]
-    pub(super) fn members_mut(&mut self) -> &mut Members {
-        &mut self.members
-    }
-
-    #[inline]
-    pub(super) fn lost(&self) -> &DataLoss {
-        &self.lost
-    }
-
-    #[inline]
-    pub(super) fn lost_mut(&mut self) -> &mut DataLoss {
-        &mut self.lost
-    }
-
-    pub(super) fn incoming_mut(&mut self) -> &mut Incoming {
-        &mut self.incoming
-    }
-
-    pub(super) fn persists_mut(&mut self) -> &mut Persists {
-        &mut self.persists
-    }
-
-    pub(super) fn persists(&self) -> &Persists {
-        &self.persists
-    }
-
-    pub(super) fn install(&self) -> &Install {
-        &self.install
-    }
-
     pub(super) fn guard<'a>(&'a self, raw: &'a Raw) -> InputGuard<'a> {
         InputGuard::new(&raw.raft, &self.storage, self.persists.any_log_change())
     }
@@ -208,11 +159,6 @@ impl ReadyWriter {
     #[inline]
     pub(super) fn is_async(&self) -> bool {
         self.persists.is_async(self.storage.shared())
-    }
-
-    /// See [`Install::confirm`].
-    pub(super) fn confirm_install(&mut self, index: u64) -> bool {
-        self.install.confirm(index)
     }
 
     /// Fails if raft's output must not be used: after an earlier error, or if a read from storage

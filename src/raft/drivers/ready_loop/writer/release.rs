@@ -128,7 +128,7 @@ impl ReadyWriter {
     #[cold]
     fn apply_changes(&mut self, raw: &mut Raw, committed: &mut Vec<Entry>) {
         self.members.apply_up_to(raw, u64::MAX);
-        if let Some(removal) = self.members.removal().unconfirmed() {
+        if let Some(removal) = self.members.removal.unconfirmed() {
             let kept = committed.split_off(committed.partition_point(|entry| entry.index < removal));
             self.readys.put_back(kept);
         }
@@ -136,8 +136,8 @@ impl ReadyWriter {
 
     /// See [`Removal::review`](crate::raft::drivers::ready_loop::members::removal::Removal::review).
     pub(in crate::raft) fn review_removal(&mut self, raw: &mut Raw, ticks: u64) {
-        self.members.removal_mut().review(&mut raw.raft, ticks);
-        if self.members.removal().is_confirmed() && raw.snap().is_none() {
+        self.members.removal.review(&mut raw.raft, ticks);
+        if self.members.removal.is_confirmed() && raw.snap().is_none() {
             self.queue_committed(raw);
         }
     }
