@@ -49,14 +49,14 @@ const MAX_ENTRIES: u64 = 1 << 16;
 ///
 /// ```
 /// # use raft::eraftpb::ConfState;
-/// use raft::{Config, RawNode};
-/// use seawall::raft::{RaftOptions, SafeStorage};
+/// use raft::RawNode;
+/// use seawall::raft::{RaftOptions, ReadyLoop, SafeStorage};
 ///
 /// # let dir = tempfile::tempdir()?;
 /// # let logger = slog::Logger::root(slog::Discard, slog::o!());
 /// let log = RaftOptions::new().node_id(1).open(dir.path())?;
 /// let storage = log.create_group(7, ConfState::from((vec![1], vec![])))?;
-/// let mut raw = RawNode::new(&Config::new(1), SafeStorage::new(storage), &logger)?;
+/// let mut raw = RawNode::new(&ReadyLoop::config(1), SafeStorage::new(storage), &logger)?;
 /// log.remove_group(7)?;
 /// drop(raw.campaign()); // would panic with the group itself as its storage
 /// assert!(raw.store().error().is_some());
