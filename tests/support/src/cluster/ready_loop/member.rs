@@ -7,6 +7,7 @@ use seawall::raft::{Error, GroupFailure, GroupStorage, ReadyLoop, Refusal, Resul
 
 use super::app::App;
 
+#[expect(dead_code, reason = "`Server::run` needs a map that owns the members")]
 mod in_memory {
     use super::App;
     include!("guide/member.rs");
@@ -14,6 +15,10 @@ mod in_memory {
     include!("guide/in_memory.rs");
     include!("guide/pipelined.rs");
     include!("guide/many_groups.rs");
+
+    pub fn run_all(members: Vec<&mut Member>) -> Vec<GroupFailure<Error>> {
+        ReadyLoop::run_all(&mut Server, members, KEEP)
+    }
 }
 
 mod database {
@@ -105,6 +110,6 @@ impl Member {
             Member::InMemory(member) => Some(member),
             Member::Database(_) => None,
         });
-        Some(in_memory::Server.run(in_memory.collect::<Option<_>>()?))
+        Some(in_memory::run_all(in_memory.collect::<Option<_>>()?))
     }
 }

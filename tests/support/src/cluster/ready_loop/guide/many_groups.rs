@@ -1,4 +1,10 @@
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+
 use seawall::raft::{Error, GroupFailure, GroupHandler};
+
+/// The members of this server, by group id.
+pub type Groups = HashMap<u64, RefCell<Member>>;
 
 /// The parts of your server that all groups share, such as the transport.
 pub struct Server;
@@ -21,7 +27,9 @@ impl GroupHandler for Server {
 }
 
 impl Server {
-    pub fn run(&mut self, with_input: Vec<&mut Member>) -> Vec<GroupFailure<Error>> {
-        ReadyLoop::run_all(self, with_input, KEEP)
+    /// `with_input` has the groups that were started, ticked, woken or called since the last run.
+    pub fn run(&mut self, groups: &Groups, with_input: HashSet<u64>) -> Vec<GroupFailure<Error>> {
+        let members = with_input.iter().filter_map(|id| groups.get(id));
+        ReadyLoop::run_all(self, members.map(RefCell::borrow_mut), KEEP)
     }
 }
