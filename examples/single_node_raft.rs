@@ -12,8 +12,8 @@ use seawall::raft::{Apply, Node, NodeConfig, RaftOptions};
 
 const GROUP: u64 = 7;
 
-/// The state machine: words and their counts. It is in memory, so a restart rebuilds it from the
-/// snapshot and the later entries.
+/// The state machine: words and their counts. It is in memory, so after a restart the node hands
+/// out the snapshot and the later entries again.
 #[derive(Default, Debug, PartialEq, Eq)]
 struct Words(BTreeMap<String, u64>);
 
@@ -43,13 +43,9 @@ impl Server {
     /// The operator declares the first start by passing the initial members.
     fn start(dir: &Path, initial_members: Option<ConfState>) -> Result<Server, Box<dyn Error>> {
         let storage = RaftOptions::new().node_id(1).open_group(dir, GROUP, initial_members)?;
-        // The state machine starts where the snapshot ends.
-        let snapshot = storage.snapshot_data()?;
-        let words = snapshot.as_ref().map_or_else(Words::default, |s| Words::load(&s.data));
-        let (applied, term) = snapshot.map_or((0, 0), |s| (s.get_metadata().index, s.get_metadata().term));
-        let mut node = Node::new(NodeConfig::new(1).applied(applied, term), storage)?;
+        let mut node = Node::new(NodeConfig::new(1), storage)?;
         node.campaign()?;
-        Ok(Server { node, words, applied })
+        Ok(Server { node, words: Words::default(), applied: 0 })
     }
 
     /// One iteration of the event loop. A server with peers would also send `out.messages`, pass
@@ -98,7 +94,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     let before = server.words;
     drop(server.node);
     let mut server = Server::start(dir.path(), None)?;
-    assert_ne!(server.words, before, "later entries are applied again");
     while server.words != before {
         server.turn()?;
     }

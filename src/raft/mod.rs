@@ -1,7 +1,7 @@
 //! Storage and drivers for tikv/raft 0.7. All groups of a node share one log, and each fsync.
 //!
-//! Begin with [`ReadyLoop`] if you have a server around raft's `RawNode`. [`Node`] is a driver that
-//! owns the `RawNode`, and also tracks proposals and reads. The module [`node`] explains it.
+//! Begin with [`ReadyLoop`] if you have a server around raft's `RawNode`. [`Node`] owns such a
+//! loop and its `RawNode`, and also tracks proposals and reads. The module [`node`] explains it.
 //!
 //! # The storage
 //!
