@@ -112,8 +112,8 @@ fn answer(request: &[u8], value: u64) {
 }
 
 impl Server {
-    /// Handles `peer ID ADDRESS`, `NUMBER GROUP raise VALUE` or `NUMBER GROUP read`. The client never
-    /// uses a number twice, so that can be raft's context.
+    /// Handles `peer ID ADDRESS`, `NUMBER GROUP raise VALUE` or `NUMBER GROUP read`. The client
+    /// never uses a number twice, so that can be raft's context.
     fn take_line(&mut self, groups: &Groups, line: &str) -> Fallible<()> {
         let words: Vec<&str> = line.split(' ').collect();
         let (context, group, request) = match words[..] {
