@@ -117,11 +117,11 @@ pub use wal::commit::{Placement, RecentBatches, SubmitOptions, Submitter, Wait};
 #[doc(hidden)]
 pub use wal::observe::gauges::Gauges;
 #[doc(hidden)]
-pub use wal::recovery::{forget_standby, open_log, open_log_with_standby, standby_of};
-#[doc(hidden)]
-pub use wal::restore_mark::{SplitBlock, uncompressed_block};
+pub use wal::recovery::{LostData, forget_standby, open_log, open_log_with_standby, standby_of};
 #[doc(hidden)]
 pub use wal::segment::{ReserveDemand, Salvage, StoredRecord, Summarizer, Summary};
+#[doc(hidden)]
+pub use wal::split_block::{SplitBlock, uncompressed_block};
 
 #[cfg(all(feature = "raft", not(any(feature = "raft-protobuf", feature = "raft-prost-only"))))]
 compile_error!(

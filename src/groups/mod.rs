@@ -123,6 +123,8 @@ pub use purge::{Pin, PurgeReport};
 pub use store::batch::{Appender, WriteBatch};
 pub use types::error::{ContentProblem, Error, Missing, Result, StreamProblem};
 pub use types::field::Field;
+#[doc(hidden)]
+pub use types::group_tombstone::GroupTombstone;
 pub use types::key_types::{
     KEY_OVERHEAD, KeyLimit, KeyScope, KeyValue, MAX_KEY_LEN, MAX_TOTAL_KEY_BYTES, MAX_VALUE_LEN, ScanOrder,
 };

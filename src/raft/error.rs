@@ -683,8 +683,9 @@ pub enum StartProblem {
     /// The member is marked as having lost data, by a restore, a repair or a message that proved
     /// it. A `RawNode` would vote regardless.
     #[error(
-        "this member has lost data that it had acknowledged, so it must not vote. Replace it, or let a `Node` \
-         drive it until it has caught up"
+        "this member may have lost data that it had acknowledged, and its log shows no other voter to catch up from. \
+         If the group has gained voters since, replace the member. Otherwise stop the application, and accept the loss: \
+         `seawall recover DIR --group GROUP --restored --yes`"
     )]
     LostData,
     /// The group's state machine is a database, whose position is needed.

@@ -24,16 +24,15 @@
 //! `diagnosis` (what loses nothing), `salvage` (what is kept of the rest) and `repairing` (the
 //! writes).
 //!
-//! **A replica that lost acknowledged records must not continue as the same member**: it may have
-//! voted with them, or counted towards a majority. Remove it from its cluster and add it again
-//! under another id. A repair marks such a Raft group, so that a `ReadyLoop` refuses it and a
-//! `Node` does not vote, even if the repair drops the group and it is created again. A host of
-//! `seawall-replica` takes new replica ids by itself.
+//! **A replica that lost acknowledged records must not vote**: it may have voted with them, or
+//! counted towards a majority. A repair marks such a Raft group until it has caught up, even if the
+//! repair drops the group and it is created again. A host of `seawall-replica` takes new replica ids
+//! by itself.
 
 mod backup;
 mod consent;
 mod diagnosis;
-mod drop_marks;
+mod discarded_groups;
 pub(crate) mod later_writes;
 mod loss;
 mod new_segments;
@@ -52,6 +51,7 @@ mod undo_dir;
 
 use std::sync::Arc;
 
+use self::discarded_groups::discarded_groups;
 use crate::error::{Corruption, Error, LogUuid, RepairProblem, Result};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::{Checkpoint, Superblock};
@@ -62,7 +62,9 @@ use crate::io::{Access, Dirs, Disk, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::random::random_u64;
 use crate::wal::options::ReadMode;
-use crate::wal::recovery::{FooterState, History, KeptSegment, Prefix, Rebuilt, Rewrite, rebuild};
+use crate::wal::recovery::{
+    Copied, FooterState, History, KeptSegment, LostData, Prefix, Rebuilt, Rewrite, rebuild,
+};
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, clear_footer};
 
 #[doc(hidden)]
@@ -71,16 +73,13 @@ pub(crate) use diagnosis::FilePatch;
 #[doc(hidden)]
 pub use diagnosis::{Diagnosis, Only, Request};
 #[doc(hidden)]
-pub use drop_marks::DropMarks;
-pub(crate) use drop_marks::DroppedGroup;
-#[doc(hidden)]
 pub use later_writes::is_written_since;
 pub use loss::Loss;
 pub(crate) use new_segments::NewSegments;
 pub use offline::OfflineLog;
 pub(crate) use rebuild_blocks::{PlainRecord, Replacements};
 pub use repaired::Repaired;
-pub(crate) use repairing::Repairing;
+pub(crate) use repairing::{Marks, Repairing};
 use repairing::{create_superblock, update_superblock};
 #[doc(hidden)]
 pub use restore_bytes::{FileAction, FileStep};
@@ -319,7 +318,20 @@ impl Plan {
         };
         let saved = log.save_files(&again.superblock, undo_dir, selection, &self.directories)?;
         self.close_files();
-        saved.finish(again.change()?)
+        let mut has_begun = false;
+        let changed = again.change(|| {
+            has_begun = true;
+            Ok(())
+        });
+        match changed {
+            Ok(changes) => saved.finish(changes),
+            Err(e) => {
+                if e.is_full() && !has_begun {
+                    saved.abandon();
+                }
+                Err(e)
+            }
+        }
     }
 
     /// Windows may keep the name of a removed file for as long as the plan has it open.
@@ -351,22 +363,26 @@ impl Plan {
         good.map(|k| k.member.segment.name.as_str()).collect()
     }
 
-    /// Changes the log, whose directory entries must be synced.
-    fn change(&self) -> Result<Repaired> {
+    /// Changes the log, whose directory entries must be synced. The step that needs space comes
+    /// first, and then `begin`, so that a full disk leaves the log as it was.
+    fn change(&self, begin: impl FnOnce() -> Result<()>) -> Result<Repaired> {
         let disk = self.dirs.disk();
+        let primary = self.dirs.at(Side::Primary);
+        let mut copy = None;
+        if let Some(last) = self.prefix.kept.last()
+            && self.loss.is_some()
+            && self.rebuilt.is_none()
+        {
+            copy = Some((last, self.copy_intact_part(last)?));
+        }
         // Without its superblock, nothing proves that the log still has its newest segments.
-        if self.loss.is_some() || self.rebuilt.is_some() {
-            History::mark_rewound_if_tracked(&*self.dirs.at(Side::Primary))?;
+        let may_lose = self.loss.is_some() || self.rebuilt.is_some();
+        if may_lose {
+            LostData::set_with(&*primary, discarded_groups(disk, Some(&self.remaining()))?)?;
         }
-        // The segments before `oldest` may not have been released.
-        let drops_segments = matches!(self.choice, Choice::RebuildSuperblock { oldest: Some(_), .. });
-        if self.loss.is_some() || drops_segments {
-            replica_files::mark_host(disk)?;
-            drop_marks::mark_discarded(disk, Some(&self.remaining()))?;
-        }
-        // A group that needs older segments is incomplete, so an open refuses it without a mark.
-        if self.loss.is_some() && replica_files::is_raft_log(disk)? {
-            replica_files::mark_all_groups(disk)?;
+        begin()?;
+        if may_lose {
+            History::mark_rewound_if_tracked(&*primary)?;
         }
         for kept in self.footers() {
             let segment = &kept.member.segment;
@@ -378,18 +394,15 @@ impl Plan {
         if self.rebuilt.is_some() {
             create_superblock(&self.dirs, self.superblock)?;
             written = Some(crate::format::superblock::FILE_NAME.to_owned());
-        } else if let Some(last) = self.prefix.kept.last().filter(|_| self.loss.is_some()) {
-            written = Some(self.cut(last)?.name.clone());
+        } else if let Some((last, copy)) = copy {
+            written = Some(self.cut(last, copy)?.name.clone());
         }
         let removed = self.files_to_remove();
         Ok(Repaired { written, removed, footers: self.footers_to_rebuild(), ..Repaired::nothing() })
     }
 
-    /// Truncates the log. Until the superblock is updated, the old superblock and the files after
-    /// the corruption prove that data is missing, so opening refuses the log. The new segment has
-    /// the highest id, so a crash leaves the log either refused or fully truncated, in whatever
-    /// order the files are removed.
-    fn cut(&self, last: &KeptSegment) -> Result<Arc<Segment>> {
+    /// Copies the part of the last segment that stays, under a temporary name.
+    fn copy_intact_part(&self, last: &KeptSegment) -> Result<Copied> {
         let disk = self.dirs.disk();
         let segment = &last.member.segment;
         let start = last.copy_from.unwrap_or(last.member.start());
@@ -412,7 +425,16 @@ impl Plan {
         };
         // An interrupted repair may have left this file. If it cannot be removed, `create` fails.
         drop(disk.remove(&rewrite.temporary()));
-        let written = rewrite.run(SpacePool::Ordinary)?.name()?;
+        rewrite.run(SpacePool::Ordinary)
+    }
+
+    /// Truncates the log. Until the superblock is updated, the old superblock and the files after
+    /// the corruption prove that data is missing, so opening refuses the log. The new segment has
+    /// the highest id, so a crash leaves the log either refused or fully truncated, in whatever
+    /// order the files are removed.
+    fn cut(&self, last: &KeptSegment, copy: Copied) -> Result<Arc<Segment>> {
+        let disk = self.dirs.disk();
+        let written = copy.name()?;
         for name in self.files_to_remove() {
             disk.remove(&name).map_err(Error::at("remove", disk.path_of(&name)))?;
         }

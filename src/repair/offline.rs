@@ -150,6 +150,12 @@ impl Saved {
         create_empty(&self.undo_dir, UNFINISHED_LOSS)
     }
 
+    /// Gives the space of the copies back, because the repair has failed before its first change.
+    pub(super) fn abandon(self) {
+        // Best effort: the repair's own error is the one to report.
+        drop(super::undo_dir::remove_copies(&self.undo_dir));
+    }
+
     /// Ends the repair, which has made these `changes`. An undo takes all later writes for the
     /// application's.
     pub(crate) fn finish(self, changes: Repaired) -> Result<Repaired> {

@@ -2,12 +2,14 @@
 //! a plan, and only a value of this type can.
 //!
 //! A crash between two steps leaves a log that a new plan continues with, or that the undo
-//! restores.
+//! restores. The [`Marks`] are written after the steps that need space, and before the first one that
+//! discards anything.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::diagnosis::{Diagnosis, Only};
-use super::drop_marks::{self, DroppedGroup};
+use super::discarded_groups::discarded_groups;
 use super::new_segments::{Mode, NewSegments};
 use super::offline::{OfflineLog, Saved};
 use super::repaired::Repaired;
@@ -22,7 +24,7 @@ use crate::format::superblock::{Checkpoint, FILE_NAME, Superblock};
 use crate::format::{TEMPORARY, UNDO, VERSION};
 use crate::io::{Access, Dirs, Disk, Side, names, sync_names, write_all_at};
 use crate::lsn::SegmentId;
-use crate::wal::recovery::History;
+use crate::wal::recovery::{History, LostData};
 use crate::wal::segment::{FoundSuperblock, SegmentReader, SuperblockFile};
 
 #[derive(Debug)]
@@ -32,6 +34,20 @@ pub(crate) struct Repairing<'a> {
     saved: Saved,
     changes: Repaired,
     has_superblock: bool,
+    /// Those that are not written yet.
+    marks: Marks,
+    has_changed_log: bool,
+}
+
+/// What must be durable before a repair discards anything.
+#[derive(Debug, Default)]
+pub(crate) struct Marks {
+    /// Any group may lose acknowledged records, and these may be gone afterwards.
+    pub(crate) lost_data: Option<BTreeSet<u64>>,
+    /// The log will use some LSNs, indexes or offsets again.
+    pub(crate) is_rewound: bool,
+    /// A repeated repair must warn that a replica has lost acknowledged data.
+    pub(crate) has_loss_of_replica: bool,
 }
 
 impl Diagnosis {
@@ -47,6 +63,15 @@ impl Diagnosis {
         Ok(replica_files::directory(self.real_disk())?.is_some())
     }
 
+    /// The groups that lie wholly outside the log that the plan keeps. A truncation finds those after
+    /// its end by itself.
+    pub(crate) fn discarded_groups(&self, salvage: Option<&Salvage>) -> Result<BTreeSet<u64>> {
+        if salvage.is_some_and(|salvage| salvage.cut().is_none()) {
+            return discarded_groups(self.real_disk(), None);
+        }
+        discarded_groups(self.real_disk(), Some(&self.view()?))
+    }
+
     /// Saves all files for an undo, except the `untouched` ones.
     pub(crate) fn save(
         &self,
@@ -54,6 +79,7 @@ impl Diagnosis {
         undo_dir: Option<&Arc<dyn Disk>>,
         untouched: &[String],
         layers: &[Layer],
+        marks: Marks,
     ) -> Result<Repairing<'_>> {
         let selection = Selection {
             untouched: &self.left_alone(untouched),
@@ -66,6 +92,8 @@ impl Diagnosis {
             saved: log.save_files(&self.superblock(), undo_dir, selection, layers)?,
             changes: Repaired::nothing(),
             has_superblock: !self.is_superblock_lost(),
+            marks,
+            has_changed_log: false,
         })
     }
 
@@ -150,42 +178,40 @@ impl Repairing<'_> {
         &self.saved
     }
 
-    /// Durably records that the log is about to use some LSNs, indexes or offsets again.
-    pub(crate) fn mark_rewound(&self) -> Result<()> {
-        History::mark_rewound_if_tracked(&*self.dirs.at(Side::Primary))
-    }
-
-    /// Durably records for a host that its replicas are about to lose acknowledged records.
-    pub(crate) fn mark_host(&self) -> Result<()> {
-        replica_files::mark_host(self.dirs.disk())
-    }
-
-    /// Durably records for the next open of a Raft log that any group may lose acknowledged data.
-    pub(crate) fn mark_all_groups(&self) -> Result<()> {
-        replica_files::mark_all_groups(self.dirs.disk())
-    }
-
-    /// Durably records that these groups are about to be dropped.
-    pub(crate) fn mark_dropped<'a>(
-        &self,
-        groups: impl Iterator<Item = (u64, &'a DroppedGroup)>,
-    ) -> Result<()> {
-        drop_marks::mark_groups(self.dirs.disk(), groups)
-    }
-
-    /// Durably marks the groups that lie wholly outside the log that the plan keeps. A truncation
-    /// marks those after its end by itself.
-    pub(crate) fn mark_discarded(&self, salvage: Option<&Salvage>) -> Result<()> {
-        if salvage.is_some_and(|salvage| salvage.cut().is_none()) {
-            return drop_marks::mark_discarded(self.dirs.disk(), None);
+    /// Writes the marks, unless an earlier step has.
+    pub(crate) fn write_marks(&mut self) -> Result<()> {
+        let marks = std::mem::take(&mut self.marks);
+        let primary = self.dirs.at(Side::Primary);
+        if let Some(discarded) = marks.lost_data {
+            LostData::set_with(&*primary, discarded)?;
         }
-        drop_marks::mark_discarded(self.dirs.disk(), Some(&self.diagnosis.view()?))
+        self.has_changed_log = true;
+        if marks.has_loss_of_replica {
+            self.saved.begin_loss()?;
+        }
+        if marks.is_rewound {
+            History::mark_rewound_if_tracked(&*primary)?;
+        }
+        Ok(())
+    }
+
+    /// Notes that a higher layer is about to add files, which only an undo removes.
+    pub(crate) fn expect_new_files(&mut self) {
+        self.has_changed_log = true;
+    }
+
+    /// Ends a repair that has found the disk full. It needs no undo if it has changed nothing.
+    pub(crate) fn abandon(self) {
+        if !self.has_changed_log {
+            self.saved.abandon();
+        }
     }
 
     /// Writes the overlay's files and patches. The later steps need `reserved` bytes of free space.
     pub(crate) fn restore_files(&mut self, reserved: u64) -> Result<()> {
         let disk = self.dirs.disk();
         let overlay = self.diagnosis.overlay();
+        self.has_changed_log |= !overlay.substitutes().is_empty() || !overlay.patches().is_empty();
         for (name, source) in overlay.substitutes() {
             let temporary = format!("{name}{UNDO}{TEMPORARY}");
             copy(&source.disk, disk, &source.name, &temporary)?;
@@ -225,6 +251,7 @@ impl Repairing<'_> {
         if self.diagnosis.oldest_found() == Some(planned.oldest) {
             return Ok(());
         }
+        self.write_marks()?;
         let Superblock { version, oldest, newest, checkpoint, .. } = planned;
         self.update_superblock(|sb| Superblock {
             version: version.max(sb.version),
@@ -274,7 +301,7 @@ impl Repairing<'_> {
     }
 
     fn cut(&mut self) -> Result<()> {
-        let cut = Plan::of(self.dirs.disk(), Choice::Cut)?.change()?;
+        let cut = Plan::of(self.dirs.disk(), Choice::Cut)?.change(|| self.write_marks())?;
         self.changes.removed.extend(cut.removed);
         self.changes.footers = cut.footers;
         self.changes.written = cut.written.or(self.changes.written.take());
@@ -289,6 +316,7 @@ impl Repairing<'_> {
     /// Makes the log consist of these segments, which must be finished.
     pub(crate) fn replace_all_segments(&mut self, segments: NewSegments) -> Result<()> {
         let oldest = segments.recorded_in(self.diagnosis.superblock()).oldest;
+        self.write_marks()?;
         segments.install(|segments| {
             self.update_superblock(|sb| {
                 let mut sb = segments.recorded_in(sb);

@@ -6,21 +6,21 @@
 //! files are renamed, and newer files are removed. After an interruption, run it again. A file
 //! marks that state, because a repair would take the mixture of files for a loss.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::consent::Consent;
+use super::discarded_groups::discarded_groups;
 use super::undo_dir::{
     Entry, Layer, MANIFEST, Manifest, STANDBY_SUPERBLOCK, copy, create_empty, existing, fingerprint_of,
     is_ours, place, remove_if_present, replace,
 };
-use super::{drop_marks, later_writes, replica_files};
+use super::{later_writes, replica_files};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::FILE_NAME as SUPERBLOCK;
 use crate::format::{TEMPORARY, UNDO, UNFINISHED_UNDO};
 use crate::io::{Access, Dirs, Disk, Side, names, sync_names};
-use crate::wal::recovery::{History, LOST_DATA, is_drop_mark, is_foreign, standby_of, take_lock};
+use crate::wal::recovery::{History, LOST_DATA, LostData, is_drop_mark, is_foreign, standby_of, take_lock};
 use crate::wal::segment::{CHECKPOINTED, SuperblockFile};
 
 /// The result of an undo.
@@ -90,15 +90,9 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
         }
         None => SuperblockFile::prefer_primary(&dirs)?,
     }
-    let earlier: BTreeSet<String> = manifest.entries.iter().map(Entry::path).collect();
-    if discards_writes {
-        drop_marks::unmark_present(disk, &earlier)?;
-    } else {
+    if !discards_writes && !manifest.entries.iter().any(|entry| entry.path() == LOST_DATA) {
         // The discarded records are back, and durable.
-        if !earlier.contains(LOST_DATA) {
-            remove_if_present(disk, LOST_DATA)?;
-        }
-        drop_marks::remove_except(disk, &earlier)?;
+        remove_if_present(disk, LOST_DATA)?;
     }
     later_writes::remove_end(undo_dir)?;
     disk.remove(UNFINISHED_UNDO).map_err(Error::at("remove", disk.path_of(UNFINISHED_UNDO)))?;
@@ -112,12 +106,10 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
 
 /// Durably records that the later writes are about to be discarded. They may have changed any
 /// group, and may have created groups that the restored log lacks.
-fn mark_loss(disk: &Arc<dyn Disk>) -> Result<()> {
-    if replica_files::is_raft_log(disk)? {
-        replica_files::mark_all_groups(disk)?;
-    }
-    // The restored log cannot be read yet, so its groups are unmarked at the end.
-    drop_marks::mark_discarded(disk, None)
+fn mark_loss(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<()> {
+    let mut discarded = discarded_groups(disk, None)?;
+    discarded.append(&mut LostData::listed(&**undo_dir)?);
+    LostData::set_with(&*Dirs::of(disk).at(Side::Primary), discarded)
 }
 
 /// Only a segment tells a standby that has lost its superblock from one that is not mounted,
@@ -188,7 +180,9 @@ fn restore(
             None => return Ok(()),
         },
     };
-    let copied = || here.iter().filter(|e| e.copied && e.name != STANDBY_SUPERBLOCK);
+    // `mark_loss` merges that file with its copy.
+    let is_merged = |name: &str| discards_writes && layer.is_none() && name == LOST_DATA;
+    let copied = || here.iter().filter(|e| e.copied && e.name != STANDBY_SUPERBLOCK && !is_merged(&e.name));
     // A segment on the standby is restored there, so that the log does not get two files of it.
     let standby = Dirs::of(&to).standby();
     let on_standby = standby.as_ref().map_or(Ok(Vec::new()), |standby| names(&**standby))?;
@@ -205,7 +199,7 @@ fn restore(
     restored?;
     // Only now, because an undo that fails before this point has discarded nothing.
     if discards_writes {
-        mark_loss(disk)?;
+        mark_loss(disk, undo_dir)?;
     }
     create_empty(disk, UNFINISHED_UNDO)?;
     for entry in copied() {

@@ -140,19 +140,14 @@ pub(super) fn existing(disk: &Arc<dyn Disk>, directory: Option<&str>) -> Result<
 
 /// Durably creates an empty file, unless it exists.
 pub(super) fn create_empty(disk: &Arc<dyn Disk>, name: &str) -> Result<()> {
-    create_empty_file(disk, name)?;
-    sync_names(&**disk)
-}
-
-/// Like [`create_empty`], but does not sync the directory.
-pub(super) fn create_empty_file(disk: &Arc<dyn Disk>, name: &str) -> Result<()> {
     let file = match disk.create(name) {
         Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => disk.open(name, Access::ReadWrite),
         created => created,
     };
     let file = file.map_err(Error::at("create", disk.path_of(name)))?;
     // On ext4 without a journal, syncing the directory does not write the new inode.
-    file.sync_all().map_err(Error::at("fsync", disk.path_of(name)))
+    file.sync_all().map_err(Error::at("fsync", disk.path_of(name)))?;
+    sync_names(&**disk)
 }
 
 /// Removes a file, if it exists. Does not sync the directory.
@@ -339,6 +334,15 @@ fn copy_standby_superblock(standby: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) ->
 }
 
 /// The manifest's name until the copy is complete.
+/// Removes the complete copies of a repair that has changed nothing.
+pub(super) fn remove_copies(undo_dir: &Arc<dyn Disk>) -> Result<()> {
+    let manifest = Manifest::read(undo_dir)?;
+    let renamed = undo_dir.rename(MANIFEST, &unfinished_manifest());
+    renamed.map_err(Error::at("rename", undo_dir.path_of(MANIFEST)))?;
+    sync_names(&**undo_dir)?;
+    remove_interrupted(undo_dir, &manifest.directories)
+}
+
 fn unfinished_manifest() -> String {
     format!("{MANIFEST}{TEMPORARY}")
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!  state     hold all records ── read the checkpoint ── the application copies its state ── sync that
 //!  capture   commit an empty batch ── read the durable LSN, D ── pin the segments up to D
-//!  copy      for each segment: verify every record, copy the blocks up to D, sync
+//!  copy      for each segment: verify every record, copy the blocks up to D, sync ── set `LostData`
 //!  finish    mark the copy as rewound, sync the directory ── write the superblock of a log that ends at D
 //! ```
 //!
@@ -50,9 +50,9 @@ use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, RecentBatches, SubmitOptions};
 use crate::wal::manager::{ARCHIVER, Mark};
-use crate::wal::recovery::{History, LOCK, RESTORED, REWOUND, is_drop_mark};
+use crate::wal::recovery::{History, LOCK, LOST_DATA, LostData, RESTORED, REWOUND, is_drop_mark};
 use crate::wal::segment::{
-    CHECKPOINTED, Segment, SegmentReader, SuperblockFile, UNFINISHED, copy_checkpoint, create_mark,
+    CHECKPOINTED, Segment, SegmentReader, SuperblockFile, UNFINISHED, copy_checkpoint,
 };
 use crate::wal::state_copy::{self, StateCopy};
 
@@ -78,7 +78,6 @@ pub struct BackupReport {
 #[doc(hidden)]
 pub struct Capture {
     opener: Opener,
-    drop_marks: Vec<String>,
     is_archived: bool,
     superblock: Superblock,
     segments: Vec<Arc<Segment>>,
@@ -240,7 +239,6 @@ impl Wal {
         drop(held);
         Ok(Capture {
             opener: self.opener().clone(),
-            drop_marks: self.log().drop_marks.clone(),
             is_archived: self.backlog().is_archived(),
             superblock,
             segments: captured,
@@ -386,7 +384,7 @@ impl Capture {
             let directory = copy.subdir(ARCHIVER)?;
             Mark::without_store(self.end).write(&*copy.disk).map_err(Error::at("write", directory.path()))?;
         }
-        self.drop_marks.iter().try_for_each(|name| create_mark(&*copy.disk, name))
+        LostData::set(&*copy.disk)
     }
 
     fn copy_segments(&self, disk: &dyn Disk, report: &mut BackupReport) -> Result<()> {
@@ -611,7 +609,9 @@ fn lock_vacant(
 
 /// Whether a backup or a restore writes a file with this name before its superblock.
 fn is_copied_file(name: &str) -> bool {
-    parse_file_name(name).is_some() || [RESTORED, REWOUND, CHECKPOINTED].contains(&name) || is_drop_mark(name)
+    parse_file_name(name).is_some()
+        || [LOST_DATA, RESTORED, REWOUND, CHECKPOINTED].contains(&name)
+        || is_drop_mark(name)
 }
 
 /// Removes the files in `found` that match `which`, and syncs the directory.
@@ -677,16 +677,6 @@ impl UnfinishedBackup {
     /// Replaces the superblock that `finish` will write, for example to move the end of the log.
     pub fn set_superblock(&mut self, superblock: Superblock) {
         self.superblock = superblock;
-    }
-
-    /// Creates the file that marks the copy as restored, so that the Raft layer keeps the log's
-    /// members from voting until they have caught up.
-    ///
-    /// # Errors
-    /// [`Error::Io`].
-    pub fn mark_restored(&self) -> Result<()> {
-        let created = create_in_place(&*self.disk, RESTORED).and_then(|mark| mark.sync_all());
-        created.map_err(Error::at("create", self.disk.path().join(RESTORED)))
     }
 
     /// Opens or creates a subdirectory of the backup for side files. The caller must sync those

@@ -120,7 +120,7 @@ impl Wal {
             Some(Checkpoint::At { lsn, next }) => self.records_from(next, Some(lsn)),
             Some(Checkpoint::Lost) => self.records_from(self.first_lsn(), None),
             // The restore of an older release did not ask for the state's age, so the state may
-            // well be older than the checkpoint.
+            // well be older than the checkpoint. No other restore or backup has this file.
             Some(Checkpoint::BeyondEnd { lsn, end }) if self.has_restore_mark()? => {
                 Err(self.cannot_replay(ReplayProblem::BeyondEnd { checkpoint: lsn, end }))
             }

@@ -18,9 +18,9 @@ pub(crate) mod reader;
 pub(crate) mod recovery;
 pub(crate) mod reentrancy;
 mod reserve;
-pub(crate) mod restore_mark;
 pub(crate) mod segment;
 mod shrink;
+pub(crate) mod split_block;
 pub(crate) mod stall_detector;
 mod state_copy;
 

@@ -37,8 +37,8 @@ const PARTS_OF_WAL: &[&str] = &[
     "key_usage",
     "leftovers",
     "reserve",
-    "restore_mark",
     "shrink",
+    "split_block",
     "state_copy",
 ];
 

@@ -15,6 +15,7 @@ mod error_messages;
 mod full_disk;
 mod golden_files;
 mod keys;
+mod marks;
 mod migration;
 mod model;
 mod newest_segment;

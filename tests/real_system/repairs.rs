@@ -10,7 +10,7 @@ use seawall::error::RepairProblem;
 use seawall::groups::repair::RepairPlan;
 use seawall::io::Disk;
 use seawall::raft::repair::{CopyPlan, rules};
-use seawall::raft::{Error, RaftLog, RaftOptions, ReadyLoop, StartProblem};
+use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall::repair::{Consent, Diagnosis, Only, Request};
 use seawall::{LogView, Options, open_log, verify};
 use seawall_test_support::codec::xor;
@@ -140,6 +140,12 @@ fn root_uses_its_blocks() -> Result<(), Failed> {
 fn cut_in_little_space() -> Result<(), Failed> {
     let site = Site::new(&options())?;
     site.corrupt(|bytes| bytes[30_000] ^= 1)?;
+    site.leave_for_root(0)?;
+    let names = || open_log(&site.dir()).map(|dir| dir.list().map(std::collections::BTreeSet::from_iter));
+    let before = names()??;
+    site.plan(Some(Only::Cut), Vec::new())?.apply(Consent::Loss, Some(&site.other("undo")?)).unwrap_err();
+    assert_eq!(names()??, before);
+
     site.leave_for_root(SEGMENT / 4)?;
     site.plan(Some(Only::Cut), Vec::new())?.apply(Consent::Loss, Some(&site.other("undo")?))?;
     assert!(verify(site.dir())?.is_ok());
@@ -173,9 +179,7 @@ fn dropped_group() -> Result<(), Failed> {
     let restarted = site.mounted.after_power_failure().ok_or("the copy cannot be mounted")?;
     let log = open(options(), &restarted.path().join("log"))?;
     let storage = log.create_group(1, conf(&[1, 2, 3]))?;
-    let logger = slog::Logger::root(slog::Discard, slog::o!());
-    let started = ReadyLoop::start(&raft::Config::new(1), storage, &logger);
-    assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
+    assert!(storage.recovered().forgotten.is_some());
     Ok(())
 }
 

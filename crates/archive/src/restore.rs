@@ -338,7 +338,7 @@ impl<'a> Plan<'a> {
         } else if self.node.is_none() {
             // The mark keeps Raft members from voting until they have caught up. Every kind of log
             // is marked, so safety does not depend on knowing the kind.
-            copy.mark_restored()?;
+            seawall::LostData::set(&*disk)?;
         }
         local_archiver_state::write_origin(
             &*copy.subdir(local_archiver_state::DIRECTORY)?,

@@ -34,7 +34,7 @@ struct Purged {
 
 /// Keeps the log's geometry, so that the purge needs no more space than the application would, and
 /// deletes the freed files instead of recycling them.
-fn options(log: &LogView) -> Options {
+pub(crate) fn options(log: &LogView) -> Options {
     let options = open_log_view::options_to_open(log).create_if_missing(false).spare_segments(0);
     let options = log.owner().into_iter().fold(options, Options::owner);
     match log.segments().iter().max_by_key(|segment| segment.capacity()) {

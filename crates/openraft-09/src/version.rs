@@ -34,10 +34,6 @@ pub(crate) fn is_committed<C: RaftTypeConfig>(vote: &VoteOf<C>) -> bool {
     vote.committed
 }
 
-pub(crate) fn is_for_same_node<C: RaftTypeConfig>(vote: &VoteOf<C>, other: &VoteOf<C>) -> bool {
-    vote.leader_id.voted_for() == other.leader_id.voted_for()
-}
-
 /// Whether a vote may replace the stored one. With `single-term-leader`, openraft's own comparison
 /// panics for two leaders of one term.
 pub(crate) fn follows<C: RaftTypeConfig>(vote: &VoteOf<C>, stored: &VoteOf<C>) -> bool {

@@ -22,8 +22,8 @@ use crate::purge_gate::PurgeGate;
 use crate::raw::{COMMITTED, Encoded, NewEntries, PURGED, RawLog, VOTE};
 use crate::snapshots::Snapshots;
 use crate::version::{
-    EntryOf, LogIdOf, LogState, OptionalSend, RaftTypeConfig, VoteOf, follows, is_committed,
-    is_for_same_node, log_id, on_durable, position, position_of_entry, term_of_vote,
+    EntryOf, LogIdOf, LogState, OptionalSend, RaftTypeConfig, VoteOf, follows, is_committed, log_id,
+    on_durable, position, position_of_entry, term_of_vote,
 };
 
 impl Log {
@@ -32,7 +32,7 @@ impl Log {
     ///
     /// # Errors
     /// [`Error::InUse`] while there is another store of the group; [`Error::OtherCodec`];
-    /// [`Error::NotOpenraft`]; [`Error::Log`].
+    /// [`Error::NotOpenraft`]; [`Error::LostData`]; [`Error::Log`].
     pub async fn group<C: RaftTypeConfig>(&self, id: u64) -> Result<GroupStore<C>> {
         self.group_with_codec(id).await
     }
@@ -234,41 +234,15 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         {
             return Err(Error::VoteFalls { group, stored: stored.to_string(), offered: vote.to_string() });
         }
-        if let Some(mark) = self.writer.log.drop_mark(group)
-            && !self.may_vote_after_drop(vote, stored.as_ref())?
-        {
-            return Err(Error::Dropped { group, mark: mark.clone() });
+        // An empty member is asked for its vote in term 1 when a group is founded. A later term may
+        // be one in which it has voted as a member of the removed group.
+        if stored.is_none() && !is_committed::<C>(vote) && !self.reader.raw.has_had_entries()? {
+            let term = term_of_vote::<C>(vote);
+            if (2..=self.writer.log.group_log().tombstone(group)?.term).contains(&term) {
+                return Err(Error::SecondVote { group, term });
+            }
         }
         self.reader.raw.save_vote(&self.encode_vote(vote)?).await
-    }
-
-    /// Whether a group that a repair has dropped, and that was created again, may save this vote.
-    ///
-    /// The store knows neither its member's id nor the other voters. But the only voter of a group
-    /// wins its first election, and a new member is empty until it follows a leader. Any other
-    /// member may be the old one, which has forgotten its vote and its entries.
-    fn may_vote_after_drop(&self, vote: &VoteOf<C>, stored: Option<&VoteOf<C>>) -> Result<bool> {
-        // Only a group that has had a leader gets to save a vote of a later term than 1.
-        let shows_leader = |stored: &VoteOf<C>| is_committed::<C>(stored) || term_of_vote::<C>(stored) > 1;
-        let has_had_leader = stored.is_some_and(shows_leader) || self.committed()?.is_some();
-        if has_had_leader {
-            return Ok(true);
-        }
-        if !self.reader.raw.has_had_entries()? {
-            // A log with a node id belongs to the old member.
-            let may_be_new_member = self.writer.log.group_log().wal().owner().is_none();
-            return Ok(may_be_new_member && is_committed::<C>(vote));
-        }
-        // openraft purges the log up to a durable state machine. If that has left term 1, a leader
-        // of term 1 can commit nothing, but two dropped members could elect one, and vote again.
-        if self.reader.raw.saved(PURGED)?.is_some_and(|purged| purged.at.term > 1) {
-            return Ok(false);
-        }
-        let is_for_itself = match stored {
-            Some(candidacy) => is_for_same_node::<C>(vote, candidacy),
-            None => !is_committed::<C>(vote),
-        };
-        Ok(is_for_itself && term_of_vote::<C>(vote) <= 1)
     }
 
     fn encode_vote(&self, vote: &VoteOf<C>) -> Result<Encoded> {

@@ -45,10 +45,6 @@ pub(crate) fn is_committed<C: RaftTypeConfig>(vote: &VoteOf<C>) -> bool {
     vote.is_committed()
 }
 
-pub(crate) fn is_for_same_node<C: RaftTypeConfig>(vote: &VoteOf<C>, other: &VoteOf<C>) -> bool {
-    vote.leader_id().node_id() == other.leader_id().node_id()
-}
-
 /// Whether a vote may replace the stored one.
 pub(crate) fn follows<C: RaftTypeConfig>(vote: &VoteOf<C>, stored: &VoteOf<C>) -> bool {
     matches!(RaftVote::partial_cmp(vote, stored), Some(Ordering::Greater | Ordering::Equal))

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall::LostData;
 use seawall::io::Disk;
 use seawall::raft::{RaftLog, RaftOptions};
 
@@ -421,9 +422,18 @@ impl Host {
 /// Reads the files beside the log, and completes a rebuild. Blocks.
 fn load_context(log: &RaftLog, id: u64, settings: Settings, metrics: Metrics) -> Result<Arc<Context>, Error> {
     let wal = log.wal();
-    let context = Context::load(id, settings, metrics, wal.disk(), wal.uuid(), &log.groups())
+    let is_marked = LostData::awaits_host(&**wal.disk()).map_err(Error::invalid)?;
+    let needs_new_ids = is_marked && !wal.recovery().has_lost_only_its_tail();
+    let context = Context::load(id, settings, metrics, wal.disk(), wal.uuid(), &log.groups(), needs_new_ids)
         .map_err(Error::invalid)?;
     context.check_truncated_tail(log);
+    // On a full disk the fact stays, and the next start takes new ids again.
+    if needs_new_ids || (is_marked && context.sync_identity_blocking().is_ok()) {
+        LostData::clear(&**wal.disk(), wal.durable_lsn()).map_err(Error::invalid)?;
+    }
+    // The open of a backup has marked its groups, because nothing showed that it is a host's. Their
+    // new ids keep them out of all elections but that of a forced recovery, which a mark would stop.
+    log.unmark(|group| context.incarnations.awaits_recovery(group))?;
     if let Some(directory) = context.inventory.unfinished_rebuild() {
         // A group that is older than the identity files would count as restored.
         context.sync_identity_blocking().map_err(Error::invalid)?;

@@ -4,6 +4,7 @@ pub(super) mod corrupt_entries;
 pub(super) mod group;
 pub(super) mod keys;
 pub(super) mod log;
+mod marks;
 pub(super) mod retention_lookup;
 pub(super) mod scrub;
 pub(super) mod scrubber;

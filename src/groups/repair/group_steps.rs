@@ -14,9 +14,11 @@ use crate::error::CorruptionReason;
 use crate::groups::table::keys::KeyTable;
 use crate::groups::table::shared_group::GroupContents;
 use crate::groups::types::error::Result;
+use crate::groups::types::group_tombstone::GroupTombstone;
+use crate::groups::types::raft_signature::{is_of_openraft, is_of_raft};
 use crate::groups::types::state::State;
 use crate::groups::types::stream_tag;
-use crate::repair::{Diagnosis, DroppedGroup, Only, Replacements};
+use crate::repair::{Diagnosis, Only, Replacements};
 use crate::wal::manager::Mark;
 use crate::{LogView, Lsn, SegmentId, SegmentReader};
 
@@ -29,7 +31,7 @@ pub struct GroupSteps {
     /// The outlines of the drafts, with what depends on other groups.
     outlines: Vec<GroupOutline>,
     /// The dropped groups that must not vote if they are created again.
-    drop_marks: BTreeMap<u64, DroppedGroup>,
+    tombstones: BTreeMap<u64, GroupTombstone>,
     sources: Vec<SourceLog>,
     log_keys: KeyTable,
     log_key_outline: KeyOutline,
@@ -65,7 +67,8 @@ impl GroupSteps {
         let cx = Context { view: &view, sources: &sources, gaps: &gaps, corrupt: &corrupt };
         let adopted = adopt_lost_groups(&mut remains, protocol, cx);
         // A host's replicas take new ids instead, and no restricted repair truncates a group.
-        let marks_groups = request.only.is_none() && !diagnosis.is_of_host()?;
+        let is_of_host = diagnosis.is_of_host()?;
+        let marks_groups = request.only.is_none() && !is_of_host;
         let mut drafts = Vec::new();
         for (id, group) in remains.groups {
             let mut draft = Draft::of(id, group, cx)?;
@@ -92,7 +95,11 @@ impl GroupSteps {
             }
         };
         Ok(GroupSteps {
-            drop_marks: drop_marks(&drafts, protocol, cx),
+            tombstones: if is_of_host {
+                BTreeMap::new()
+            } else {
+                tombstones(&drafts, protocol, &remains.log_keys)?
+            },
             drafts,
             outlines,
             log_key_outline: KeyOutline::of(&remains.log_keys, remains.log_keys_below),
@@ -229,8 +236,8 @@ impl GroupSteps {
         self.has_source_changed
     }
 
-    pub(super) fn drop_marks(&self) -> impl Iterator<Item = (u64, &DroppedGroup)> {
-        self.drop_marks.iter().map(|(group, dropped)| (*group, dropped))
+    pub(super) fn tombstones(&self) -> &BTreeMap<u64, GroupTombstone> {
+        &self.tombstones
     }
 
     pub(super) fn sources(&self) -> &[SourceLog] {
@@ -258,9 +265,21 @@ pub(super) fn can_edit(outline: &GroupOutline) -> bool {
     outline.kept.as_ref().is_none_or(is_edit)
 }
 
-fn drop_marks(drafts: &[Draft], protocol: &dyn Protocol, cx: Context<'_>) -> BTreeMap<u64, DroppedGroup> {
-    let dropped = drafts.iter().filter(|draft| draft.outline().kept.is_none());
-    dropped.filter_map(|draft| Some((draft.id(), protocol.drop_mark(draft, cx)?))).collect()
+fn tombstones(
+    drafts: &[Draft],
+    protocol: &dyn Protocol,
+    log_keys: &KeyTable,
+) -> Result<BTreeMap<u64, GroupTombstone>> {
+    let mut tombstones = BTreeMap::new();
+    for draft in drafts.iter().filter(|draft| draft.outline().kept.is_none()) {
+        let state = draft.state();
+        // The public `DropPlan` does not know whose groups it drops.
+        if protocol.has_replicas() || is_of_raft(state) || is_of_openraft(state) {
+            let tombstone = GroupTombstone::of(state, log_keys.tombstone(draft.id())?);
+            tombstones.insert(draft.id(), GroupTombstone { has_lost_data: true, ..tombstone });
+        }
+    }
+    Ok(tombstones)
 }
 
 /// Replays the log, and decides whether the segments before its first one were released or lost.

@@ -17,6 +17,7 @@
 //! **Invariants.** A group, key or record that the plan does not name is unchanged. With
 //! [`Consent::Lossless`], nothing is discarded that the log could still need.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -32,7 +33,8 @@ use crate::groups::types::error::{Error, Result};
 use crate::groups::types::options::GroupOptions;
 use crate::io::Disk;
 use crate::repair::{
-    Choice, Consent, Diagnosis, Layer, OfflineLog, Only, Plan, Repaired, Repairing, Salvage, SpaceNeeded,
+    Choice, Consent, Diagnosis, Layer, Marks, OfflineLog, Only, Plan, Repaired, Repairing, Salvage,
+    SpaceNeeded,
 };
 use crate::report::Cut;
 use crate::{LogView, Lsn, SegmentReader, verify_on};
@@ -397,32 +399,31 @@ impl RepairPlan {
             needed.log -= self.size_of_purge()?;
         }
         self.diagnosis.check_space(needed, undo_dir)?;
+        let untouched = self.untouched(scope)?;
+        let marks = self.marks(scope)?;
         let mut repairing =
-            self.diagnosis.save(&log, undo_dir, &self.untouched(scope)?, self.layer().as_slice())?;
+            self.diagnosis.save(&log, undo_dir, &untouched, self.layer().as_slice(), marks)?;
         // If another program writes to the volume, the first check takes it for two.
-        self.diagnosis.check_space(SpaceNeeded { undo: 0, ..needed }, None)?;
+        if let Err(e) = self.diagnosis.check_space(SpaceNeeded { undo: 0, ..needed }, None) {
+            repairing.abandon();
+            return Err(e.into());
+        }
 
-        if scope.is_whole && self.has_loss() {
-            self.mark_loss(&repairing)?;
-        }
-        if self.diagnosis.is_superblock_lost() {
-            repairing.mark_rewound()?;
-        }
         let options = &self.diagnosis.request().options;
         if let (Some(steps), Some(Rules(protocol))) = (&mut self.groups, &mut self.rules) {
             let encrypting = steps.view().keeping_encryption(options.clone());
             let mut drafts: Vec<_> =
                 steps.drafts_mut().iter_mut().filter(|draft| scope.changes(draft)).collect();
+            if drafts.iter().any(|draft| protocol.size_of_files(draft.id()) > 0) {
+                repairing.expect_new_files();
+            }
             protocol.write_files(repairing.disk(), &encrypting, &mut drafts)?;
         }
-        if scope.rewrites() {
-            self.rewrite(&mut repairing)?;
-        } else {
-            self.close_files();
-            repairing.restore_files(needed.log)?;
-            if scope.is_whole {
-                repairing.salvage(self.salvage.as_ref())?;
+        if let Err(e) = self.change_files(&mut repairing, scope, needed) {
+            if matches!(&e, Error::Log(e) if e.is_full()) {
+                repairing.abandon();
             }
+            return Err(e);
         }
 
         if self.rules.is_some() {
@@ -439,30 +440,39 @@ impl RepairPlan {
         Ok(done)
     }
 
-    /// Leaves the marks that must be durable before anything is discarded.
-    fn mark_loss(&self, repairing: &Repairing<'_>) -> Result<()> {
-        if self.loses_acknowledged() {
-            repairing.saved().begin_loss()?;
+    fn marks(&self, scope: Scope) -> Result<Marks> {
+        let mut marks = Marks::default();
+        // Without its superblock, nothing proves that the log still has its newest segments.
+        let mut affects_all = self.diagnosis.is_superblock_lost();
+        if scope.is_whole && self.has_loss() {
+            affects_all |= self.affects_all_groups();
+            marks.has_loss_of_replica = self.loses_acknowledged();
+            // A dropped group's id may be used again, but none of its offsets or votes.
+            let kept: Vec<_> = self.changed_groups().filter(|group| group.kept.is_some()).collect();
+            marks.is_rewound = !kept.is_empty();
+            // In any other log, the plan has marked these groups in their state.
+            if kept.iter().any(|group| group.loses_acknowledged()) && self.diagnosis.is_of_host()? {
+                marks.lost_data = Some(BTreeSet::new());
+            }
         }
-        // A dropped group's id may be used again, but none of its offsets or votes.
-        let kept: Vec<_> = self.changed_groups().filter(|group| group.kept.is_some()).collect();
-        if self.affects_all_groups() || !kept.is_empty() {
-            repairing.mark_rewound()?;
+        if affects_all {
+            marks.is_rewound = true;
+            marks.lost_data = Some(self.diagnosis.discarded_groups(self.salvage.as_ref())?);
         }
-        if self.affects_all_groups() || kept.iter().any(|group| group.loses_acknowledged()) {
-            repairing.mark_host()?;
+        Ok(marks)
+    }
+
+    fn change_files(&self, repairing: &mut Repairing<'_>, scope: Scope, needed: SpaceNeeded) -> Result<()> {
+        if scope.rewrites() {
+            self.rewrite(repairing)?;
+        } else {
+            self.close_files();
+            repairing.restore_files(needed.log)?;
+            if scope.is_whole {
+                repairing.salvage(self.salvage.as_ref())?;
+            }
         }
-        if self.affects_all_groups() {
-            repairing.mark_discarded(self.salvage.as_ref())?;
-        }
-        if let Some(steps) = &self.groups {
-            repairing.mark_dropped(steps.drop_marks())?;
-        }
-        // A plan that decides about each group has marked the affected ones in their state.
-        if self.salvage.is_some() && self.layer().is_some() {
-            repairing.mark_all_groups()?;
-        }
-        Ok(())
+        Ok(repairing.write_marks()?)
     }
 
     fn rewrite(&self, repairing: &mut Repairing<'_>) -> Result<()> {
@@ -514,7 +524,7 @@ impl RepairPlan {
             && !scope.rewrites()
         {
             for draft in steps.drafts().iter().filter(|draft| !draft.outline().is_unchanged()) {
-                write::edit(&log, draft, view, scope.consent == Consent::Loss)?;
+                write::edit(&log, draft, steps, scope.consent == Consent::Loss)?;
             }
         }
         if scope.cleanup == Cleanup::Purge {

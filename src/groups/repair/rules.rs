@@ -12,7 +12,7 @@ use crate::groups::table::shared_group::GroupContents;
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::state::State;
 use crate::io::Disk;
-use crate::repair::{DroppedGroup, Layer};
+use crate::repair::Layer;
 use crate::{LogView, Options};
 
 /// A problem of a log's groups that the checks of its segments do not find.
@@ -86,9 +86,6 @@ pub(crate) trait Protocol: fmt::Debug + Send {
         Ok(())
     }
 
-    /// The mark that a dropped group leaves; `None` if it may start afresh.
-    fn drop_mark(&self, draft: &Draft, cx: Context<'_>) -> Option<DroppedGroup>;
-
     /// The space that [`Protocol::write_files`] needs for this group.
     fn size_of_files(&self, _group: u64) -> u64 {
         0
@@ -140,11 +137,6 @@ impl Protocol for Opaque {
     fn verify(&self, disk: &Arc<dyn Disk>, options: &Options) -> Result<Vec<GroupProblem>> {
         let problems = verify_on(disk, options, |_| {})?.problems;
         problems.into_iter().map(|error| GroupProblem::of(&error).ok_or(error)).collect()
-    }
-
-    /// The public `DropPlan` does not know whose groups it drops, so only streams leave no mark.
-    fn drop_mark(&self, draft: &Draft, _: Context<'_>) -> Option<DroppedGroup> {
-        if draft.state().tag().is_some() { None } else { Some(DroppedGroup::default()) }
     }
 
     /// Nothing shows which of another member's replicas this member had too.

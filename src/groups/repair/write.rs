@@ -14,6 +14,7 @@ use crate::groups::handles::log::GroupLog;
 use crate::groups::store::read::entry_kind;
 use crate::groups::table::keys::KeyTable;
 use crate::groups::types::error::{Error, Result};
+use crate::groups::types::group_tombstone::GroupTombstone;
 use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::position::Position;
 use crate::repair::NewSegments;
@@ -33,6 +34,9 @@ pub(super) fn rewrite(steps: &GroupSteps, options: &Options, segments: &mut NewS
         writer.keys(KeyScope::Group(draft.id()), &draft.found(view).contents.keys)?;
     }
     writer.keys(KeyScope::Log, steps.log_key_table())?;
+    for (group, tombstone) in steps.tombstones() {
+        writer.key(KeyScope::Log, &GroupTombstone::key(*group), &tombstone.encode())?;
+    }
     if steps.other_records() > 0 {
         writer.other_records()?;
     }
@@ -105,14 +109,14 @@ impl Rewriter<'_> {
     }
 
     fn keys(&mut self, scope: KeyScope, keys: &KeyTable) -> Result<()> {
+        keys.iter().try_for_each(|(key, stored)| self.key(scope, key, stored.value))
+    }
+
+    fn key(&mut self, scope: KeyScope, key: &[u8], value: &[u8]) -> Result<()> {
         let (kind, stream) = KeyKind::with_stream(KeyAction::Put, scope);
         let label = label(Kind::Key(kind), stream, Position::default());
-        for (key, stored) in keys.iter() {
-            KeyRecord { key, value: Some(stored.value) }
-                .encode(|parts| self.batch.push_labelled(label, parts));
-            self.end_record()?;
-        }
-        Ok(())
+        KeyRecord { key, value: Some(value) }.encode(|parts| self.batch.push_labelled(label, parts));
+        self.end_record()
     }
 
     fn other_records(&mut self) -> Result<()> {
@@ -140,7 +144,7 @@ pub(super) fn is_edited(draft: &Draft, may_lose: bool) -> bool {
 }
 
 /// Makes the changes to a group that an open log allows.
-pub(super) fn edit(log: &GroupLog, draft: &Draft, view: &LogView, may_lose: bool) -> Result<()> {
+pub(super) fn edit(log: &GroupLog, draft: &Draft, steps: &GroupSteps, may_lose: bool) -> Result<()> {
     let id = draft.id();
     let outline = draft.outline();
     let is_edited = is_edited(draft, may_lose);
@@ -148,6 +152,9 @@ pub(super) fn edit(log: &GroupLog, draft: &Draft, view: &LogView, may_lose: bool
     batch.allow_reserve();
     if is_edited && outline.kept.is_none() {
         batch.remove_group(id)?;
+        if let Some(tombstone) = steps.tombstones().get(&id) {
+            batch.put_tombstone(id, *tombstone)?;
+        }
         return log.submit(batch).map(drop);
     }
     let group = log.group(id).ok_or(Error::NoSuchGroup { group: id })?;
@@ -162,7 +169,7 @@ pub(super) fn edit(log: &GroupLog, draft: &Draft, view: &LogView, may_lose: bool
         batch.truncate(id, outline.found.start)?;
     }
     draft.before().map_or(Ok(()), |to| batch.purge(id, to))?;
-    let found = draft.found(view).contents.state();
+    let found = draft.found(steps.view()).contents.state();
     for (field, at, bytes) in
         draft.state().fields().filter(|(field, at, bytes)| found.get(*field) != Some((*at, bytes)))
     {

@@ -5,6 +5,8 @@ use crate::groups::codec::StateKind;
 use crate::groups::codec::key_record::{KeyAction, KeyKind};
 use crate::groups::staged::{InBatch, Staged};
 use crate::groups::summary::changes::Change;
+use crate::groups::summary::keys::KeyChange;
+use crate::groups::types::group_tombstone::GroupTombstone;
 
 /// The largest field value or key record, in bytes, that a batch may write and still use the
 /// reserve (the disk space that the log sets aside so that it can free segments on a full disk).
@@ -60,7 +62,10 @@ pub(super) fn is_emptied(in_batch: &InBatch) -> bool {
 fn is_bookkeeping(staged: &Staged) -> bool {
     // One key may hold a group's members or position. More are the application's data, which a
     // driver writes in the same batch as a commit index.
-    let mut keys = staged.changes.iter().filter(|(_, change)| matches!(change, Change::Key(..)));
+    let mut keys = staged
+        .changes
+        .iter()
+        .filter(|(_, change)| matches!(change, Change::Key(..)) && !is_tombstone(change));
     if keys.nth(1).is_some() {
         return false;
     }
@@ -82,12 +87,22 @@ pub(in crate::groups) fn frees_space(staged: &Staged) -> bool {
         match change {
             _ if is_compaction(&change) => compactions += 1,
             Change::Key(KeyKind { action: KeyAction::Delete, .. }, ..) => deletes += 1,
-            Change::Key(..) => puts += 1,
+            Change::Key(..) if !is_tombstone(&change) => puts += 1,
             _ => {}
         }
     }
     // An application may record each compaction in a key. Any further key is new data.
     compactions + deletes > 0 && puts <= compactions
+}
+
+/// A tombstone replaces its group's state, which is larger, so it is no new data.
+fn is_tombstone(change: &Change<'_>) -> bool {
+    match change.key_change() {
+        Some(KeyChange::Put { key, .. } | KeyChange::Delete { key }) => {
+            GroupTombstone::group_of(key).is_some()
+        }
+        None => false,
+    }
 }
 
 pub(super) fn is_compaction(change: &Change<'_>) -> bool {

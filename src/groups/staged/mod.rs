@@ -482,6 +482,7 @@ impl Staged {
         }
         self.rewinds.append(&mut other.rewinds);
         self.put_bytes += other.put_bytes;
+        self.may_exceed_key_limit |= other.may_exceed_key_limit;
         other.clear();
         Ok(slots)
     }

@@ -21,6 +21,7 @@ use crate::groups::summary::changes::Change;
 use crate::groups::table::shared_group::{ConflictSet, GroupContents, SharedGroup, Touched};
 use crate::groups::types::error::{Error, Result, StreamProblem};
 use crate::groups::types::field::Field;
+use crate::groups::types::group_tombstone::GroupTombstone;
 use crate::groups::types::key_types::{KeyLimit, KeyScope, MAX_KEY_LEN, MAX_VALUE_LEN, counted_size};
 use crate::groups::types::position::Position;
 use crate::groups::types::state::{EntryKind, Root, Start, State};
@@ -129,6 +130,41 @@ impl WriteBatch {
         self.staged.records.push_labelled(label(Kind::Removed, group, Position::default()), &[]);
         self.staged.at_mut(nth)?.draft.remove();
         self.staged.note(nth, &Change::Remove, Touched::LOG_AND_PURGE)
+    }
+
+    /// Like [`WriteBatch::remove_group`], for a Raft group, which leaves a tombstone if it has had a
+    /// term or a mark.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchGroup`]; [`Error::Content`] if a newer release has written its last tombstone.
+    #[doc(hidden)]
+    pub fn remove_replica(&mut self, group: u64) -> Result<()> {
+        let nth = self.existing(group)?;
+        let stored = self.stored_tombstone(group)?;
+        let tombstone = GroupTombstone::of(&self.staged_state(nth)?, stored);
+        self.remove_group(group)?;
+        if tombstone == stored { Ok(()) } else { self.put_tombstone(group, tombstone) }
+    }
+
+    /// The tombstone that a new group with this id would follow, even if this batch has left it.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn tombstone(&mut self, group: u64) -> Result<GroupTombstone> {
+        self.store.check_opener()?;
+        let stored = self.stored_tombstone(group)?;
+        match self.staged.nth_of(group) {
+            Some(nth) => Ok(GroupTombstone::of(&self.staged_state(nth)?, stored)),
+            None => Ok(stored),
+        }
+    }
+
+    fn stored_tombstone(&self, group: u64) -> Result<GroupTombstone> {
+        self.store.groups.log_keys().contents.read().keys.tombstone(group)
+    }
+
+    pub(in crate::groups) fn put_tombstone(&mut self, group: u64, tombstone: GroupTombstone) -> Result<()> {
+        // The application's keys must not keep a group from being removed or marked.
+        self.allow_exceeding_key_limit();
+        self.put(KeyScope::Log, &GroupTombstone::key(group), &tombstone.encode())
     }
 
     /// Starts appending consecutive entries at `first`. Existing entries from the first new one on
@@ -524,7 +560,6 @@ impl WriteBatch {
 
     /// Exempts the batch from the limit on all keys of the log. For a small key of the library's
     /// own, which the application's keys must not crowd out.
-    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn allow_exceeding_key_limit(&mut self) {
         self.staged.may_exceed_key_limit = true;
     }

@@ -12,6 +12,8 @@ use super::stored_value::StoredValue;
 use crate::Lsn;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::summary::keys::KeyChange;
+use crate::groups::types::error::{Error, Result};
+use crate::groups::types::group_tombstone::GroupTombstone;
 use crate::groups::types::key_types::{KeyValue, ScanOrder, counted_size};
 use crate::util::size_conversions::at_most;
 
@@ -230,11 +232,20 @@ impl KeyTable {
             key: key.to_vec(),
             value: stored.value.to_vec(),
         };
-        let range = self.range(start, end);
+        let range = self.range(start, end).filter(|(key, _)| GroupTombstone::group_of(key).is_none());
         match order {
             ScanOrder::Ascending => range.take(limit).map(copy).collect(),
             ScanOrder::Descending => range.rev().take(limit).map(copy).collect(),
         }
+    }
+
+    /// The tombstone of a group among the keys of the log; the default if there is none.
+    pub(in crate::groups) fn tombstone(&self, group: u64) -> Result<GroupTombstone> {
+        let Some(stored) = self.get(&GroupTombstone::key(group)) else {
+            return Ok(GroupTombstone::default());
+        };
+        let unreadable = |problem| Error::Content { group, index: 0, lsn: stored.record.lsn, problem };
+        GroupTombstone::decode(stored.value).map_err(unreadable)
     }
 }
 

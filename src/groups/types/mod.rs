@@ -2,6 +2,7 @@
 
 pub(super) mod error;
 pub(super) mod field;
+pub(super) mod group_tombstone;
 pub(super) mod id_map;
 pub(super) mod key_types;
 pub(super) mod options;

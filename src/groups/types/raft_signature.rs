@@ -1,11 +1,16 @@
 //! Recognizes the groups of the Raft layer, also in a build without it, so that `GroupLog` can
 //! refuse to add a group to their directory that `RaftLog` could not open. The groups of either
-//! Raft library also get a share of the reserve.
+//! Raft library also get a share of the reserve, and have their term and their mark in the same
+//! fields.
 
 use super::field::Field;
+use super::position::Position;
 use super::state::State;
 
-const HARD_STATE: Field = Field::ALL[0];
+/// Its position is the commit index, or 0 for openraft, and the term.
+pub(in crate::groups) const HARD_STATE: Field = Field::ALL[0];
+/// It has bytes while the group may have lost acknowledged data.
+pub(in crate::groups) const MARK: Field = Field::ALL[1];
 const APPLIED: Field = Field::ALL[4];
 const CONF_STATE: Field = Field::ALL[5];
 const OPENRAFT_KIND: Field = Field::ALL[9];
@@ -21,4 +26,12 @@ pub(in crate::groups) fn is_of_raft(state: &State) -> bool {
 /// Whether a state has the field in which `seawall-openraft` names a group's kind and codec.
 pub(in crate::groups) fn is_of_openraft(state: &State) -> bool {
     matches!(state.get(OPENRAFT_KIND), Some((_, kind)) if kind.starts_with(b"openraft/"))
+}
+
+/// The position that a Raft group with this state must reach before it votes again.
+pub(in crate::groups) fn mark_of(state: &State) -> Option<Position> {
+    match state.get(MARK)? {
+        (_, []) => None,
+        (at, _) => Some(at),
+    }
 }

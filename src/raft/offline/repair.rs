@@ -5,10 +5,8 @@
 //! A group's other state (HardState, ConfState, applied index, snapshot reference) is repeated in
 //! the segment summaries, so a corrupt record of that kind loses nothing.
 //!
-//! **A dropped replica must not rejoin under its old id**: it has lost acknowledged entries and
-//! votes. Remove it from the group, and add this node again under a new id. If the group is created
-//! again under the old id, a `ReadyLoop` refuses it, and a `Node` does not vote until it has caught
-//! up.
+//! **A dropped replica has lost acknowledged entries and votes.** It leaves a tombstone, so if the
+//! group is created again, its driver neither votes nor campaigns until it has caught up.
 //!
 //! ```no_run
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {

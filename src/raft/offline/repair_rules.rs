@@ -11,7 +11,7 @@
 //! | truncate the group at its first hole | the entries from there on |
 //! | drop the group, if it has no base | everything |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::raft::eraftpb::ConfState;
@@ -29,12 +29,11 @@ use crate::raft::store::codec::conf_state::encode_conf;
 use crate::raft::store::codec::state_fields::{
     self, APPLIED, CONF, DURABLE, FORGOTTEN, HARD, ON_DEMAND, SNAPSHOT,
 };
-use crate::raft::store::only_voter::may_be_only_voter;
 use crate::raft::store::options::{RaftOptions, SNAPSHOT_CHUNK};
 use crate::raft::store::snapshot::{self, FileWriter, Meta, SnapshotDir, SnapshotFiles, SnapshotSource};
 use crate::raft::store::state::{Durable, Fixed, Forgotten, SnapshotRef, Snapshots};
 use crate::raft::store::validate_batch;
-use crate::repair::{DroppedGroup, Layer};
+use crate::repair::Layer;
 use crate::{LogView, Options};
 
 /// The rules for a Raft log.
@@ -206,9 +205,6 @@ impl Protocol for RaftRules {
     }
 
     fn mark_lost_data(&self, draft: &mut Draft, cx: Context<'_>) -> Result<()> {
-        if is_only_voter(draft, cx) {
-            return Ok(());
-        }
         let Fixed { hard, forgotten, .. } = decode(draft, cx)?;
         let earlier = forgotten.unwrap_or(Forgotten::at_least(0, 0));
         // The repair may have lowered the commit index, together with the end of the log.
@@ -217,26 +213,6 @@ impl Protocol for RaftRules {
         let (at, bytes) = state_fields::forgotten(Some(mark));
         draft.set(FORGOTTEN, at, bytes);
         Ok(())
-    }
-
-    fn drop_mark(&self, draft: &Draft, cx: Context<'_>) -> Option<DroppedGroup> {
-        if is_only_voter(draft, cx) {
-            return None;
-        }
-        let Fixed { hard, forgotten, .. } = state_fields::fixed_of(draft.state());
-        let earlier = forgotten.unwrap_or(Forgotten::at_least(0, 0));
-        let conf = state_fields::conf_of(draft.state()).unwrap_or_default();
-        let mut members: BTreeSet<u64> = members(&conf).collect();
-        if let Some(node) = cx.view.owner()
-            && !members.is_empty()
-        {
-            members = BTreeSet::from([node]);
-        }
-        Some(DroppedGroup {
-            term: hard.term.max(earlier.term),
-            commit: hard.commit.max(earlier.index),
-            members,
-        })
     }
 
     fn size_of_files(&self, group: u64) -> u64 {
@@ -273,20 +249,6 @@ impl Protocol for RaftRules {
         }
         Ok(())
     }
-}
-
-/// Whether this node is the group's only voter, so that it has made no promise to another.
-fn is_only_voter(draft: &Draft, cx: Context<'_>) -> bool {
-    let is_alone =
-        |state: &State| may_be_only_voter(&state_fields::conf_of(state).unwrap_or_default(), cx.view.owner());
-    // The lost records may have added the voters that a source knows of.
-    let known_since = |state: &State| state.get(CONF).map(|(at, _)| at.index);
-    let mut of_sources = cx.sources.iter().filter_map(|source| source.group(draft.id()).ok());
-    let has_grown = of_sources.any(|theirs| {
-        let state = theirs.contents.state();
-        !is_alone(state) && known_since(state) > known_since(draft.state())
-    });
-    is_alone(draft.state()) && !has_grown
 }
 
 /// A field that this layer never writes may be a newer release's, so the repair refuses it.

@@ -10,7 +10,7 @@ use ::raft::{LightReady, Ready};
 use super::codec::conf_state::encode_conf;
 use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, state_fields};
-use super::dropped_groups::initial_state;
+use super::earlier_group::initial_state;
 use super::raft_shared::RaftShared;
 use super::snapshot::{Meta, NewFiles};
 use super::snapshot_receiver::ReceivedSnapshot;
@@ -95,7 +95,7 @@ impl WriteBatch {
     pub fn create_group(&mut self, group: u64, members: &ConfState) -> Result<()> {
         let start = Position::default();
         let fixed = Fixed::starting_after(start, self.shared.providers().policy());
-        let fixed = initial_state(&self.shared, group, members, fixed);
+        let fixed = initial_state(fixed, members, self.shared.wal().owner(), self.groups.tombstone(group)?);
         self.groups.create_group(group, Some(start), state_fields::encode(&fixed, members))?;
         let nth = self.groups.existing(group)?;
         self.store_view(nth, View::new(self.extent(group, nth)?, fixed));
@@ -571,11 +571,19 @@ impl WriteBatch {
     }
 
     /// Stages the removal of a group and everything it has. Afterwards the id can be used for
-    /// another group.
+    /// another group. The log keeps a tombstone with the group's term, so that this node does not
+    /// vote twice in one term.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
     pub fn remove_group(&mut self, group: u64) -> Result<()> {
+        self.view(group)?;
+        self.groups.remove_replica(group)?;
+        self.changes_snapshots = true;
+        Ok(())
+    }
+
+    pub(super) fn remove_group_without_tombstone(&mut self, group: u64) -> Result<()> {
         self.view(group)?;
         self.groups.remove_group(group)?;
         self.changes_snapshots = true;

@@ -11,7 +11,7 @@ use crate::raft::error::Result;
 /// The key in which a `ReadyLoop` keeps a group's recent members.
 pub(in crate::raft) const MEMBER_HISTORY: &[u8] = b"\xff\xffseawall/members";
 
-/// The key in which a `ReadyLoop` keeps the unsettled claims that its member has lost data.
+/// The key that [`legacy_claims`](super::legacy_claims) translates.
 pub(in crate::raft) const LOSS_CLAIMS: &[u8] = b"\xff\xffseawall/claims";
 
 /// The keys that are hidden from applications.

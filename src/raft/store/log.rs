@@ -8,9 +8,9 @@ use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::batch::WriteBatch;
 use super::codec::state_fields;
-use super::dropped_groups::initial_state;
+use super::earlier_group::initial_state;
 use super::in_progress_file;
-use super::only_voter::{may_be_only_voter, only_voter};
+use super::legacy_claims::mark_claimed_groups;
 use super::options::RaftOptions;
 use super::raft_engine_files::holds_only_raft_engine;
 use super::raft_shared::{RaftShared, references};
@@ -74,7 +74,8 @@ impl RaftLog {
     /// The group is durable when this returns. [`WriteBatch::create_group`] creates many groups
     /// with one sync.
     ///
-    /// If a repair has dropped the group, the group starts as one that has lost data
+    /// If the log has had a group with this id, a founding member starts above that group's last
+    /// term. If a repair has dropped that group, the new one starts as one that has lost data
     /// (`docs/recover/lost-data.md`).
     ///
     /// # Errors
@@ -125,7 +126,7 @@ impl RaftLog {
     }
 
     fn create(&self, id: u64, after: Position, fixed: &Fixed, conf: &ConfState) -> Result<GroupStorage> {
-        let fixed = initial_state(&self.shared, id, conf, *fixed);
+        let fixed = initial_state(*fixed, conf, self.node_id(), self.shared.log().tombstone(id)?);
         let group =
             self.shared.log().create_group_with(id, Some(after), state_fields::encode(&fixed, conf))?;
         Ok(GroupStorage::new(self.shared.clone(), group))
@@ -225,9 +226,23 @@ impl RaftLog {
     /// # Errors
     /// As [`WriteBatch::remove_group`] and [`RaftLog::commit`].
     pub fn remove_group(&self, id: u64) -> Result<()> {
+        self.remove(id, WriteBatch::remove_group)
+    }
+
+    /// Like [`RaftLog::remove_group`], for a caller that knows that the next group with this id
+    /// cannot repeat a vote, such as a host, which gives each replica a new id.
+    ///
+    /// # Errors
+    /// As [`RaftLog::remove_group`].
+    #[doc(hidden)]
+    pub fn remove_group_without_tombstone(&self, id: u64) -> Result<()> {
+        self.remove(id, WriteBatch::remove_group_without_tombstone)
+    }
+
+    fn remove(&self, id: u64, stage: fn(&mut WriteBatch, u64) -> Result<()>) -> Result<()> {
         loop {
             let mut batch = self.batch();
-            batch.remove_group(id)?;
+            stage(&mut batch, id)?;
             match self.commit(batch) {
                 Ok(_) => break,
                 // The log's snapshot thread may have just recorded a checkpoint of the group.
@@ -300,11 +315,9 @@ impl RaftLog {
     /// are verified. Batches that install or remove snapshots wait for one fsync while that point
     /// is captured; other batches do not wait.
     ///
-    /// A replica restored from a backup has lost the votes and entries that it acknowledged after
-    /// the backup, which breaks Raft's safety. Either remove it from its groups and add it under a
-    /// new id, or restore all replicas of a group from backups. If it must keep its id,
-    /// [`NodeConfig::restored_from_backup`](crate::raft::NodeConfig::restored_from_backup) prevents
-    /// it from voting until it has caught up.
+    /// A member that starts on the backup has lost the votes and entries that it acknowledged later.
+    /// The backup's first open therefore marks all groups, which do not vote until they have caught
+    /// up (`docs/recover/lost-data.md`).
     ///
     /// # Errors
     /// As [`Wal::backup`]; [`Error::Log`] also when a snapshot fails its checksum.
@@ -337,8 +350,8 @@ impl RaftLog {
         Ok((self.wal().capture()?, references(self.shared.log().all_groups())))
     }
 
-    /// Declares that this log was restored from a backup. Call it before starting any node; a log
-    /// that was restored from an archive does so by itself when it is opened. It applies
+    /// Declares that this log is an older copy that Seawall has not written, such as a disk image.
+    /// Call it before starting any node. A backup or an archive needs no such call. It applies
     /// [`NodeConfig::restored_from_backup`](crate::raft::NodeConfig::restored_from_backup) to all
     /// groups at once: their replicas follow, but neither vote nor campaign until they have caught
     /// up. Returns the groups that were marked.
@@ -350,16 +363,14 @@ impl RaftLog {
     /// # Errors
     /// [`Error::Log`].
     pub fn declare_restored(&self) -> Result<Vec<u64>> {
-        self.declare_loss(|members| only_voter(members).is_some_and(|voter| Some(voter) == self.node_id()))
-    }
-
-    /// Marks all groups as having lost data, except those whose members satisfy `is_exempt`.
-    fn declare_loss(&self, is_exempt: impl Fn(&ConfState) -> bool) -> Result<Vec<u64>> {
         let mut declared = Vec::new();
         let mut batch = self.batch();
         for id in self.groups() {
             let Some(recovered) = self.group(id).map(|group| group.recovered()) else { continue };
-            if is_exempt(&recovered.conf_state) {
+            let members = &recovered.conf_state;
+            let mut voters = members.voters.iter().chain(&members.voters_outgoing);
+            // A group without voters is still joining, so it has peers.
+            if !members.voters.is_empty() && voters.all(|voter| Some(*voter) == self.node_id()) {
                 continue;
             }
             batch.set_forgotten(id, Some(Forgotten::declared(&recovered)))?;
@@ -409,14 +420,21 @@ impl RaftLog {
         RaftLog::opened(shared)
     }
 
-    /// Completes an open. A log that was restored from an archive is declared as such before anyone
-    /// can start a node on it.
+    /// Completes an open. Groups that may have lost data are marked before anyone can start them.
     fn opened(shared: RaftShared) -> Result<RaftLog> {
         let log = RaftLog { shared };
-        log.wal().if_restored(|| log.declare_restored().map(drop))?;
-        let is_exempt = |members: &ConfState| may_be_only_voter(members, log.node_id());
-        log.wal().if_repair_lost_data(|| log.declare_loss(is_exempt).map(drop))?;
+        log.shared.log().mark_after_loss()?;
+        mark_claimed_groups(&log)?;
         Ok(log)
+    }
+
+    /// As [`GroupLog::unmark`](crate::groups::GroupLog::unmark).
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    #[doc(hidden)]
+    pub fn unmark(&self, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>> {
+        Ok(self.shared.log().unmark(chosen)?)
     }
 
     pub(in crate::raft) fn shared(&self) -> &RaftShared {

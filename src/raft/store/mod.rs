@@ -9,7 +9,7 @@
 //! | `snapshot` | snapshot files, and the providers of snapshots on demand |
 //! | `log`, `options`, `raft_shared` | `RaftLog`, its options, and the state that handles share |
 //! | `in_progress_file`, `raft_engine_files` | the directories that an open refuses |
-//! | `dropped_groups` | the mark of a group that is created again after a repair has dropped it |
+//! | `earlier_group`, `legacy_claims` | how a group starts if its id was used before; the marks of an earlier release |
 //! | `batch`, `validate_batch`, `submit_async` | `WriteBatch`, its validation, and async submission |
 //! | `keys` | reading the application's keys |
 //! | `storage`, `safe_storage` | `GroupStorage`, and a wrapper that keeps raft from panicking |
@@ -23,11 +23,11 @@ pub(super) mod async_fetch;
 pub(super) mod batch;
 pub(super) mod checkpoint;
 pub(super) mod codec;
-pub(super) mod dropped_groups;
+mod earlier_group;
 pub(super) mod in_progress_file;
 pub(super) mod keys;
+mod legacy_claims;
 pub(super) mod log;
-pub(super) mod only_voter;
 pub(super) mod options;
 pub(super) mod raft_engine_files;
 pub(super) mod raft_shared;

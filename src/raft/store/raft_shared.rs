@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::raft::eraftpb::ConfState;
-use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
+use parking_lot::{Mutex, RwLockReadGuard};
 
 use super::async_fetch::Fetcher;
 use super::codec::state_fields;
@@ -22,7 +22,6 @@ use super::validate_batch;
 use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable, SMALL_SNAPSHOT, snapshot_file_bytes};
 use crate::groups::{self, Group, GroupLog, Purpose};
 use crate::raft::error::{Error, Result};
-use crate::repair::DropMarks;
 use crate::wal::inner::FoundLog;
 use crate::{Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};
 
@@ -45,7 +44,6 @@ struct Files {
     /// last entry that it has handed out.
     driven: Mutex<HashMap<u64, Option<Arc<AtomicU64>>>>,
     providers: Providers,
-    drop_marks: Mutex<DropMarks>,
     /// The snapshots that a migration has copied since the log was opened, by group.
     migrated: Mutex<HashMap<u64, SnapshotRef>>,
 }
@@ -143,7 +141,6 @@ impl RaftShared {
             references,
             driven,
             providers: options.providers(),
-            drop_marks: Mutex::new(DropMarks::read(log.wal().disk())?),
             migrated: Mutex::default(),
         };
         let snapshot_thread = Arc::new(SnapshotThread::new(log.wal().opener().clone()));
@@ -152,10 +149,6 @@ impl RaftShared {
 
     pub(crate) fn is_same(&self, other: &RaftShared) -> bool {
         Arc::ptr_eq(&self.files, &other.files)
-    }
-
-    pub(super) fn drop_marks(&self) -> MutexGuard<'_, DropMarks> {
-        self.files.drop_marks.lock()
     }
 
     pub(crate) fn wal(&self) -> &Wal {

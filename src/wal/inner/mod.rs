@@ -42,9 +42,6 @@ pub(crate) struct Log {
     /// See [`History::number`].
     pub(crate) history: u64,
     has_history_file: AtomicBool,
-    /// The marks of dropped groups that the open found. A backup copies them, and cannot list the
-    /// directory itself, because the primary may be stalled.
-    pub(crate) drop_marks: Vec<String>,
     pub(crate) holds: Arc<Holds>,
     /// Whether the application has called `Wal::replay`. It then needs every record until its first
     /// checkpoint.

@@ -136,7 +136,6 @@ impl Log {
             is_replayed: AtomicBool::new(false),
             history: opened.history.number(),
             has_history_file: AtomicBool::new(opened.history.is_tracked()),
-            drop_marks: opened.drop_marks,
             opener,
             dirs,
             pipeline,

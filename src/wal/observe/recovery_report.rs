@@ -50,6 +50,22 @@ pub struct Recovery {
     /// The duration of recovery.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::nanos"))]
     pub time: Duration,
+    /// Whether a host had yet to act on an earlier loss when this open found a flipped bit.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) follows_loss: bool,
+}
+
+impl Recovery {
+    pub(crate) fn has_flipped_bit(&self) -> bool {
+        self.cut.iter().any(|cut| cut.has_flipped_bit)
+    }
+
+    /// Whether a block with a flipped bit is all that the log of a host may have lost.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_lost_only_its_tail(&self) -> bool {
+        self.has_flipped_bit() && self.lost_standby.is_none() && !self.follows_loss
+    }
 }
 
 /// A part of a torn tail that recovery truncated.
@@ -75,8 +91,8 @@ pub struct Cut {
     /// The streams of the truncated records, as far as intact headers show them.
     pub streams: Vec<StreamRange>,
     /// The first truncated block is valid apart from one bit, which no torn write explains. It was
-    /// written completely, so its records may have been acknowledged. Larger corruption cannot be
-    /// told from a torn write, and leaves this `false`.
+    /// written completely, so its records may have been acknowledged, and a Raft layer marks its
+    /// groups. Larger corruption cannot be told from a torn write, and leaves this `false`.
     pub has_flipped_bit: bool,
 }
 

@@ -11,6 +11,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::history::History;
+use super::legacy_marks::{RESTORED, is_drop_mark};
+use super::lost_data::LOST_DATA;
 use crate::error::{Error, LogUuid, Result};
 use crate::format::segment::{Generation, looks_like_a_segment, parse_file_name, quarantined_by};
 use crate::format::superblock::FILE_NAME;
@@ -20,20 +22,6 @@ use crate::wal::segment::{CHECKPOINTED, RESERVE_FILE};
 
 /// The name of the log's lock file.
 pub(crate) const LOCK: &str = "lock";
-
-/// The name of the file that marks a log as restored from an archive.
-pub(crate) const RESTORED: &str = "restored";
-
-/// The name of the file that a repair leaves if any Raft group may have lost acknowledged data.
-pub(crate) const LOST_DATA: &str = "lost-data";
-
-/// The start of the names of the files that record which groups a repair has dropped.
-pub(crate) const DROP_MARK_PREFIX: &str = "dropped-group-";
-
-/// Whether a file with this name records that a repair has dropped a group.
-pub(crate) fn is_drop_mark(name: &str) -> bool {
-    name.starts_with(DROP_MARK_PREFIX) && !name.ends_with(TEMPORARY)
-}
 
 pub(super) fn not_locked(dir: &Path, e: std::io::Error) -> Error {
     match e.kind() {
@@ -53,7 +41,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
         _ if name == UNFINISHED_UNDO => true,
         Some(name) => match name.strip_suffix(UNDO) {
             Some(name) => of_segment(name) || [FILE_NAME, LOST_DATA].contains(&name) || is_drop_mark(name),
-            None => of_segment(name),
+            None => of_segment(name) || name == LOST_DATA,
         },
         None => false,
     }

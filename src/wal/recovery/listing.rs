@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::file_classification::{First, is_drop_mark, is_foreign, is_log_name, is_temporary, open_named};
+use super::file_classification::{First, is_foreign, is_log_name, is_temporary, open_named};
 use super::history::History;
 use super::restore_failover_block::overlay;
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, Result};
@@ -52,8 +52,6 @@ pub(super) struct Listing {
     pub(super) history: History,
     /// Whether the directory has the mark of a log with a checkpoint.
     pub(super) is_checkpointed: bool,
-    /// The files that record the groups which a repair has dropped.
-    pub(super) drop_marks: Vec<String>,
 }
 
 /// The classification of a file that is named like a retained segment.
@@ -84,7 +82,6 @@ impl Listing {
             highest_id: SegmentId::default(),
             history: History::of(&names),
             is_checkpointed: names.iter().any(|name| name == CHECKPOINTED),
-            drop_marks: names.iter().filter(|name| is_drop_mark(name)).cloned().collect(),
         };
         for name in names {
             let Some((id, first_lsn)) = parse_file_name(&name) else {

@@ -43,7 +43,9 @@ mod find_corruption;
 mod flipped_bit;
 mod history;
 mod intact_prefix;
+mod legacy_marks;
 mod listing;
+mod lost_data;
 mod open_standby;
 mod rebuild_pages;
 mod rebuild_superblock;
@@ -78,13 +80,14 @@ use crate::wal::segment::{
 use scan::BlockBoundary;
 
 pub(crate) use broken_chain::{LooseFile, Unchained, UnchainedSegment, witness};
-pub(crate) use file_classification::{
-    DROP_MARK_PREFIX, LOCK, LOST_DATA, RESTORED, is_drop_mark, is_foreign, is_log_name, is_temporary,
-};
+pub(crate) use file_classification::{LOCK, is_foreign, is_log_name, is_temporary};
 pub(crate) use find_corruption::{proven_by, walk};
 pub(crate) use history::{History, REWOUND};
 pub(crate) use intact_prefix::{FooterState, KeptSegment, Prefix};
+pub(crate) use legacy_marks::{RESTORED, is_drop_mark};
 pub(crate) use listing::{identity, predecessors_since};
+pub use lost_data::LostData;
+pub(crate) use lost_data::{HOST_DIRECTORY, LOST_DATA};
 use open_standby::Evacuated;
 pub(crate) use open_standby::{clear_standby, take_lock, with_standby};
 pub use open_standby::{forget_standby, open_log, open_log_with_standby, standby_of};
@@ -92,8 +95,7 @@ pub(crate) use rebuild_pages::rebuild_pages;
 pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
 pub(crate) use replaceable::CorruptBlock;
 pub(crate) use restore_failover_block::restore_blocks;
-use rewrite_tail::Copied;
-pub(crate) use rewrite_tail::Rewrite;
+pub(crate) use rewrite_tail::{Copied, Rewrite};
 pub(crate) use salvaged_chain::SalvagedChain;
 pub(crate) use segment_catalog::{Catalog, ChainSegment};
 use tail::Tail;
@@ -117,8 +119,6 @@ pub(crate) struct Opened {
     pub(crate) history: History,
     /// Whether the directory has the mark of a log with a checkpoint.
     is_checkpointed: bool,
-    /// The files that record the groups which a repair has dropped.
-    pub(crate) drop_marks: Vec<String>,
     /// The corruption that was accepted because the layer above can repair it.
     pub(crate) corrupt: Vec<CorruptBlock>,
     pub(crate) leftovers: Leftovers,
@@ -254,9 +254,12 @@ impl Opened {
         segment.file.sync_data().map_err(Error::at("fdatasync", &segment.path))
     }
 
-    /// Makes the superblock safe to update and removes temporary files. Must be called before the
-    /// first change to the directory.
+    /// Records a loss that recovery has found, makes the superblock safe to update, and removes
+    /// temporary files. Must be called before the first change to the directory.
     fn make_ready_for_changes(&mut self, dirs: &Dirs) -> Result<()> {
+        if self.report.has_flipped_bit() || self.report.lost_standby.is_some() {
+            LostData::set(&*dirs.at(Side::Primary))?;
+        }
         with_reserve_fallback(dirs, &mut self.superblock, SuperblockFile::settle)?;
         remove_temporaries(dirs.disk(), &std::mem::take(&mut self.temporaries))?;
         self.superblock.move_in_place(dirs)
@@ -376,6 +379,7 @@ pub(crate) fn open(
         return Err(Error::Exhausted { dir: disk.path().to_owned(), lsn: tail_scan.tip.end, id: next_id });
     }
     tail_scan.fill(&mut report, &catalog);
+    report.follows_loss = report.has_flipped_bit() && LostData::awaits_host(&**disk)?;
     let mut opened = Opened {
         superblock,
         segments: catalog.members.iter().map(|m| Arc::clone(&m.segment)).collect(),
@@ -386,7 +390,6 @@ pub(crate) fn open(
         report,
         history: catalog.history.clone(),
         is_checkpointed: catalog.is_checkpointed,
-        drop_marks: catalog.drop_marks.clone(),
         corrupt: tail_scan.corrupt,
         ends: SealedSegment::all(&catalog),
         leftovers: Leftovers { spare: catalog.recyclable, replaced: catalog.replaced },

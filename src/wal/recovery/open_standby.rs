@@ -17,6 +17,7 @@ use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
 use super::file_classification::{LOCK, is_log_name, not_locked};
 use super::history::History;
+use super::lost_data::LostData;
 use super::restore_failover_block::restore_blocks;
 
 /// Opens the directory of a log for reading, together with its standby if it has one.
@@ -199,6 +200,7 @@ pub fn forget_standby(dir: &Path) -> Result<()> {
     match SuperblockFile::find(&Dirs::single(&disk), Access::ReadWrite)? {
         FoundSuperblock::Some(mut superblock) => {
             if superblock.content().other.is_some_and(|other| !other.is_unused) {
+                LostData::set(&*disk)?;
                 History::mark_rewound(&*disk)?;
             }
             superblock.part()

@@ -65,8 +65,6 @@ pub(crate) struct Catalog {
     pub(super) history: History,
     /// Whether the directory has the mark of a log with a checkpoint.
     pub(super) is_checkpointed: bool,
-    /// The files that record the groups which a repair has dropped.
-    pub(super) drop_marks: Vec<String>,
     /// The directory, for messages.
     pub(super) dir: PathBuf,
 }
@@ -119,7 +117,6 @@ impl Catalog {
             highest_id,
             history,
             is_checkpointed,
-            drop_marks,
             ..
         } = listing;
         let mut catalog = Catalog {
@@ -133,7 +130,6 @@ impl Catalog {
             foreign,
             history,
             is_checkpointed,
-            drop_marks,
             highest_id,
             dir: disk.path().to_owned(),
         };

@@ -349,7 +349,7 @@ impl<'a> World<'a> {
             _ => Moment::Latest,
         };
         let Ok(copy) = restore(&*self.store, production.timeline, moment) else { return Ok(None) };
-        ensure!(copy.disk.contents("restored").is_some(), "the restored log is not marked");
+        ensure!(copy.disk.contents("lost-data").is_some(), "the restored log is not marked");
         let ancestor = self.truths().find_map(|truth| {
             let end = truth.records.iter().position(|record| Some(record) == copy.records.last())?;
             Some(truth.records[..=end].to_vec())

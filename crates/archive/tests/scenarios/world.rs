@@ -134,7 +134,7 @@ impl World {
     pub fn restore_for(&self, moment: Moment, age: &StateAge) -> Result<Wal, Error> {
         let dir = self.new_dir();
         Plan::new(&*self.store, moment)?.for_state(age)?.restore(&dir, |_| {})?;
-        assert!(!dir.join("restored").exists());
+        assert!(!dir.join("lost-data").exists());
         let report = seawall::verify(&dir).unwrap();
         assert!(report.is_ok(), "{report}");
         Ok(self.options().open(dir).unwrap())

@@ -91,7 +91,7 @@ fn remove_foreign(log: &RaftLog, groups: &[GroupStorage], node: u64) -> Result<u
             "node {node} is a member of none of these groups: list them with `seawall groups`"
         )));
     }
-    foreign.iter().try_for_each(|id| log.remove_group(*id))?;
+    foreign.iter().try_for_each(|id| log.remove_group_without_tombstone(*id))?;
     let has_lost_data = |group: &&GroupStorage| is_member(group) && group.recovered().forgotten.is_some();
     if let Some(group) = groups.iter().find(has_lost_data) {
         return Err(Failure::Undone(format!(

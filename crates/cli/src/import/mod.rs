@@ -79,6 +79,9 @@ fn import(args: &Args, into: &Path, format: Format) -> Result<Health, Failure> {
     write_and_verify_groups::write(target.at(), &options, &source, &plan.groups)?;
     plan.keys.write_and_compare(target.at(), &options, &source)?;
     write_and_verify_groups::compare(target.at(), &options, &source, &plan.groups)?;
+    if !source.lost().is_empty() {
+        seawall::LostData::set(&*seawall::Options::new().disk(target.at())?)?;
+    }
     let converted = Converted { dir: into, is_recorded: target.finish(&plan.groups)? };
     if format == Format::Json {
         say!("{:#}", print::document(&print::rows(&source)?, Some(&plan), &source, Some(converted)));

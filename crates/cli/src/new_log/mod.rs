@@ -256,7 +256,7 @@ fn is_moved_first(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     let is_segment = name.to_str().is_some_and(|name| parse_file_name(name).is_some());
     is_segment
-        || ["reserve", "snapshots", "restored", "rewound", "checkpointed", "archiver"]
+        || ["reserve", "snapshots", "lost-data", "rewound", "checkpointed", "archiver"]
             .map(OsStr::new)
             .contains(&name.as_os_str())
 }

@@ -10,9 +10,10 @@ use std::path::PathBuf;
 /// can reach, including a member that was being removed. Only the most advanced replica of each
 /// group is modified; the others receive the recovery through normal replication.
 ///
-/// Without --voters it only compares the directories. The guide has a chapter about it: "lost
-/// quorum".
+/// Without --voters it only compares the directories, unless --restored is given. The guide has a
+/// chapter about it: "lost quorum".
 #[derive(clap::Args)]
+#[command(group = clap::ArgGroup::new("change").multiple(true).args(["voters", "restored"]))]
 #[command(group = clap::ArgGroup::new("which").required(true).args(["group", "all_groups"]))]
 pub(crate) struct Args {
     /// The directories of survivors
@@ -31,9 +32,10 @@ pub(crate) struct Args {
     /// Learners that leave the group, too. All others stay
     #[arg(long, value_delimiter = ',', requires = "voters")]
     pub(super) drop_learners: Vec<u64>,
-    /// Recover even if the voters are a majority, because they are restored or copied hosts of
-    /// seawall-replica that wait for this command
-    #[arg(long, requires = "voters")]
+    /// Without --voters: let groups that may have lost data vote with the data that they have. Only
+    /// for an only voter, or a cluster that was restored as a whole. With --voters: recover even if
+    /// they are a majority, because they are restored or copied hosts of seawall-replica
+    #[arg(long)]
     pub(super) restored: bool,
     /// With a single DIR: its node id, if the directory does not record one
     #[arg(long)]
@@ -42,7 +44,7 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = "yes")]
     pub(super) dry_run: bool,
     /// Apply the recovery
-    #[arg(long, requires = "voters")]
+    #[arg(long, requires = "change")]
     pub(super) yes: bool,
     /// With a single DIR: the directory for the undo copies; by default DIR/repair-<n>
     #[arg(long)]

@@ -7,6 +7,7 @@ mod empty_voters;
 mod print;
 mod replica_origins;
 mod restored_voters;
+mod unmark;
 
 use std::collections::BTreeSet;
 
@@ -27,6 +28,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let of_one = [("--undo-dir", args.undo_dir.is_some()), ("--node-id", args.node_id.is_some())];
     if let Some((flag, _)) = of_one.iter().find(|(_, given)| *given && args.dirs.len() > 1) {
         return Err(Failure::Undone(format!("{flag} is for a single DIR; leave it out")));
+    }
+    if args.restored && args.voters.is_empty() {
+        return unmark::run(args, format);
     }
     let surveys = surveys(args)?;
     let mut decisions = Vec::new();

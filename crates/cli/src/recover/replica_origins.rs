@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
+use seawall::LostData;
 use seawall::format::crc32;
 use seawall::io::{Access, Disk, read_exact_at};
 use seawall::raft::lost_quorum::DirectoryFingerprint;
@@ -40,7 +41,7 @@ struct Record {
 /// The origins of one directory's replicas.
 pub(super) struct Origins {
     by_group: BTreeMap<u64, Record>,
-    /// A repair has dropped records since the last start.
+    /// The log has lost records since the last start.
     is_truncated: bool,
 }
 
@@ -74,7 +75,7 @@ impl Origins {
         if !is_copy(disk)? {
             by_group = decode_origins(&mut Fields(&identity), &mut Fields(&incarnations)).unwrap_or_default();
         }
-        Ok(Origins { by_group, is_truncated: read_file(disk, "truncated")?.is_some() })
+        Ok(Origins { by_group, is_truncated: LostData::awaits_host(disk).map_err(io::Error::other)? })
     }
 
     pub(super) fn of(&self, group: u64) -> Origin {

@@ -14,24 +14,19 @@ const IDENTITY_DIRECTORY: &str = "replica";
 
 /// The warning for a Raft member whose superblock is rebuilt.
 pub(super) const UNPROVEN_END: &str = "NOTHING PROVES WHERE THIS LOG ENDED. If its last records were lost with the \
-    superblock, this Raft member has forgotten votes or entries that it had acknowledged, and no check can detect that. \
-    Unless you know that only the superblock was damaged, replace the member instead of restarting it";
-
-/// The first advice for a Raft member whose loss no peer can make good.
-pub(super) const REPLACE_ANYWAY: &str = "NO OTHER MEMBER CAN RESTORE THIS MEMBER'S VOTES, so it must be replaced even after \
-    a repair. If the other voters are a majority, skip the repair, and replace the member now. Only the lost bytes \
-    themselves, from a backup or the missing file, can avoid that";
+    superblock, this Raft member has forgotten votes or entries that it had acknowledged. So it must not vote until it \
+    has caught up, and its next start marks its groups";
 
 /// The warning for a Raft member whose repair is undone.
 pub(super) const UNDO_LOSES: &str = "IF THIS RAFT MEMBER HAS RUN SINCE THE REPAIR, THE UNDO DISCARDS VOTES AND ENTRIES THAT \
-    IT HAS ACKNOWLEDGED. It must not vote or rejoin as the same node then, even after another repair: replace the member";
+    IT HAS ACKNOWLEDGED. It must not vote then until it has caught up, so its next start marks its groups";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum NextStep {
     /// No replica loses a vote or an acknowledged entry.
     Start,
-    /// One does, and its peers cannot tell.
+    /// One does, and its groups are marked.
     ReplaceMember,
     /// One does, and it is a host's, which takes new replica ids by itself.
     RestartHost,
@@ -54,9 +49,10 @@ impl NextStep {
             NextStep::ReplaceMember => say!(
                 "{}",
                 style::wrong(&format!(
-                    "THIS RAFT MEMBER LOSES ENTRIES OR VOTES THAT IT HAD ACKNOWLEDGED. It must not vote or rejoin as the \
-                     same node in {affected}: remove it there, and add it again under a new id. Only a group's only \
-                     voter may continue under its id, or the one member that `seawall recover` makes the only voter"
+                    "THIS RAFT MEMBER LOSES ENTRIES OR VOTES THAT IT HAD ACKNOWLEDGED. It must not vote in {affected}, \
+                     which the repair marks. Under raft-rs, start it as usual: it votes again once it has caught up. \
+                     Under openraft, replace it. Only a group's only voter may continue at once, after `seawall recover \
+                     DIR --all-groups --restored --yes`"
                 ))
             ),
             NextStep::RestartHost => {

@@ -13,7 +13,7 @@ use seawall::{Lsn, SegmentId, StreamRange};
 
 use super::args::Args;
 use super::log_and_undo_dirs::earlier_undo_dir;
-use super::next_step::{NextStep, REPLACE_ANYWAY, UNPROVEN_END};
+use super::next_step::{NextStep, UNPROVEN_END};
 use super::outcome::{Condition, Outcome};
 use super::planned::Planned;
 use super::summary::summarized;
@@ -47,9 +47,6 @@ pub(super) fn print(args: &Args, planned: &Planned, applied: Option<Consent>) {
     }
     if args.only().is_some() {
         return print_restricted(args, planned);
-    }
-    if planned.next_step() == NextStep::ReplaceMember && planned.may_have_lost_votes() {
-        say!("\n{}", style::wrong(REPLACE_ANYWAY));
     }
     section("Sources that are not used in full:", &source_limits(planned));
     if plan.has_loss() {

@@ -237,11 +237,6 @@ impl Planned {
         })
     }
 
-    /// Whether a group's state may be lost, which only this log's own bytes could restore.
-    pub(super) fn may_have_lost_votes(&self) -> bool {
-        self.plan.affects_all_groups() || self.groups().any(|group| group.has_outdated_state)
-    }
-
     pub(super) fn is_intact(&self) -> bool {
         self.plan.diagnosis().problems().is_empty()
             && self.plan.group_problems().is_empty()

@@ -82,13 +82,25 @@ fn only_the_affected_group_is_dropped() {
     assert!(text(&verified).contains("stream 1 ["), "{}", text(&verified));
     let dropped = text(&seawall(&["repair", at, "--drop-groups", "--yes"]));
     assert!(dropped.contains("group 1 is dropped") && dropped.contains("2 groups stay"), "{dropped}");
-    assert!(dropped.contains("must not vote or rejoin"), "{dropped}");
+    assert!(dropped.contains("must not vote"), "{dropped}");
     // The corruption remains until a purge frees its segment, so the status is 1.
     let left: serde_json::Value = serde_json::from_slice(&seawall(&["groups", at, "--json"]).stdout).unwrap();
     let ids: Vec<u64> =
         left["groups"].as_array().unwrap().iter().map(|g| g["group"].as_u64().unwrap()).collect();
     assert_eq!(ids, [2, 3]);
     assert_eq!(left["groups"][0]["end"], 5);
+}
+
+#[test]
+fn a_restored_cluster_goes_on_after_one_command() {
+    let dir = log();
+    let backup = TempDir::new().unwrap();
+    seawall::groups::GroupLog::open(dir.path()).unwrap().backup(backup.path()).unwrap();
+    let recover = || {
+        text(&seawall(&["recover", backup.path().to_str().unwrap(), "--all-groups", "--restored", "--yes"]))
+    };
+    assert!(recover().contains("groups 1, 2"));
+    assert!(recover().contains("none of these groups was marked"));
 }
 
 #[test]

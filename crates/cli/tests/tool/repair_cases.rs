@@ -78,7 +78,7 @@ fn loss_needs_its_own_flag() {
     std::fs::remove_file(site.path("ours/superblock")).unwrap();
     site.says(1, "repair ours --owner 3 --yes", &["add --from", "--accept-loss"]);
     assert!(RaftOptions::new().open(site.path("ours")).is_err());
-    site.says(0, "repair ours --owner 3 --yes --accept-loss", &["must not vote or rejoin"]);
+    site.says(0, "repair ours --owner 3 --yes --accept-loss", &["must not vote"]);
     site.open().close().unwrap();
 }
 
@@ -89,7 +89,7 @@ fn a_later_start_needs_no_lost_superblock_and_warns_the_member() {
     std::fs::remove_file(&files[0]).unwrap();
     site.says(2, "repair ours --oldest 99", &["no usable segment 99"]);
     let plan = "repair ours --rebuild-superblock --oldest 2";
-    site.says(1, plan, &["write a new superblock", "owner 3", "must not vote or rejoin"]);
+    site.says(1, plan, &["write a new superblock", "owner 3", "must not vote"]);
     site.says(1, &format!("{plan} --yes"), &["the log still does not open: run `seawall repair ours`"]);
     site.run(0, "repair ours --yes --accept-loss");
     site.open().close().unwrap();

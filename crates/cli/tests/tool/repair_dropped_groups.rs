@@ -1,16 +1,16 @@
 //! A group that a repair has dropped does not vote again when the application creates it anew.
 
-use std::path::Path;
+use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Entry, HardState, Message, MessageType};
-use seawall::raft::{Error, Node, NodeConfig, RaftLog, RaftOptions, ReadyLoop, StartProblem};
+use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions};
 use seawall::{LogView, Options};
+use seawall_archive::{Archiver, Directory};
 use tempfile::TempDir;
 
-use crate::tool_support::{edit, seawall, text};
+use crate::tool_support::{edit, is_refused_for_lost_data as is_refused, seawall, text};
 
 const GROUP: u64 = 7;
-const MARK: &str = "dropped-group-7.term-5.commit-3.members-1-2-3";
 
 fn options() -> RaftOptions {
     RaftOptions::new().wal(Options::new().segment_size(64 << 10).threads(false))
@@ -57,20 +57,6 @@ fn repair(dir: &TempDir, args: &[&str]) {
     assert_eq!(output.status.code(), Some(0), "{args:?}: {}", text(&output));
 }
 
-fn marks(dir: &Path) -> Vec<String> {
-    let names = std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| name.starts_with("dropped-")).collect()
-}
-
-fn is_refused(log: &RaftLog, group: u64, member: u64) -> bool {
-    let logger = slog::Logger::root(slog::Discard, slog::o!());
-    match ReadyLoop::start(&raft::Config::new(member), log.group(group).unwrap(), &logger) {
-        Ok(_) => false,
-        Err(Error::CannotStart { problem: StartProblem::LostData, .. }) => true,
-        Err(e) => panic!("{e}"),
-    }
-}
-
 /// Creates the group on node 1. Returns whether a `Node` then grants member 2 its vote in term 5.
 fn grants_vote(dir: &TempDir, group: u64) -> bool {
     let storage = options().node_id(1).open_group(dir, group, Some(voters(&[1, 2, 3]))).unwrap();
@@ -88,12 +74,10 @@ fn a_dropped_group_casts_no_second_vote() {
         for members in [&[1, 2, 3][..], &[1], &[]] {
             let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
             repair(&dir, &[how]);
-            // The name is the whole format, so a later release must find it.
-            assert_eq!(marks(dir.path()), [MARK]);
             for _ in 0..2 {
                 let log = open(&dir);
                 log.create_group(GROUP, voters(members)).unwrap();
-                assert!(is_refused(&log, GROUP, 1), "{how}, {members:?}");
+                assert!(is_refused(&log, GROUP), "{how}, {members:?}");
                 log.remove_group(GROUP).unwrap();
             }
             assert!(!grants_vote(&dir, GROUP), "{how}");
@@ -103,20 +87,14 @@ fn a_dropped_group_casts_no_second_vote() {
 }
 
 #[test]
-fn a_new_member_id_another_group_and_an_only_voter_start_afresh() {
-    let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
-    repair(&dir, &["--accept-loss"]);
-    let log = open(&dir);
-    log.create_group(8, voters(&[1, 2, 3])).unwrap();
-    assert!(!is_refused(&log, 8, 1));
-    log.create_group(GROUP, ConfState::default()).unwrap();
-    assert!(!is_refused(&log, GROUP, 4));
-
+fn an_only_voter_starts_afresh_once_the_operator_accepts_the_loss() {
     let dir = member_with_corrupt_snapshot(&[1]);
     repair(&dir, &["--accept-loss"]);
+    let output = seawall(&["recover", dir.path().to_str().unwrap(), "--all-groups", "--restored", "--yes"]);
+    assert!(text(&output).contains("group 7 may vote again"), "{}", text(&output));
     let log = open(&dir);
     log.create_group(GROUP, voters(&[1])).unwrap();
-    assert!(!is_refused(&log, GROUP, 1));
+    assert!(!is_refused(&log, GROUP));
 }
 
 #[test]
@@ -124,16 +102,16 @@ fn an_undo_removes_the_mark_unless_it_discards_writes() {
     let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
     repair(&dir, &["--accept-loss"]);
     repair(&dir, &["--undo"]);
-    assert_eq!(marks(dir.path()), [""; 0]);
+    assert!(!is_refused(&open(&dir), GROUP));
 
     repair(&dir, &["--accept-loss"]);
     open(&dir).create_group(8, voters(&[1, 2, 3])).unwrap();
     repair(&dir, &["--undo", "--accept-loss"]);
     let log = open_as_node_1(&dir);
     log.create_group(8, voters(&[1, 2, 3])).unwrap();
-    assert!(is_refused(&log, 8, 1));
+    assert!(is_refused(&log, 8));
     log.create_group(9, voters(&[1, 2, 3])).unwrap();
-    assert!(!is_refused(&log, 9, 1));
+    assert!(!is_refused(&log, 9));
 }
 
 /// A log of which `--cut` has kept only group 1.
@@ -159,23 +137,16 @@ fn truncated(open: fn(&TempDir) -> RaftLog) -> TempDir {
 }
 
 #[test]
-fn a_log_without_a_node_id_takes_a_new_member_after_a_truncation() {
-    let dir = truncated(open);
-    let log = open(&dir);
-    log.create_group(GROUP, ConfState::default()).unwrap();
-    assert!(!is_refused(&log, GROUP, 4));
-}
-
-#[test]
 fn a_truncation_marks_the_groups_that_it_discards_and_no_others() {
-    let dir = truncated(open_as_node_1);
-    let log = open_as_node_1(&dir);
-    // A dropped group, a dropped only voter, a removed group, and a new one.
-    for (group, members) in [(GROUP, &[1, 2, 3][..]), (8, &[1]), (9, &[1, 2, 3]), (10, &[1, 2, 3])] {
-        log.create_group(group, voters(members)).unwrap();
-        assert_eq!(is_refused(&log, group, 1), group == GROUP, "group {group}");
+    for open in [open, open_as_node_1] {
+        let dir = truncated(open);
+        let log = open(&dir);
+        // A dropped group, a dropped only voter, one whose tombstone is lost, and a new one.
+        for (group, members) in [(GROUP, &[][..]), (8, &[1]), (9, &[1, 2, 3]), (10, &[1, 2, 3])] {
+            log.create_group(group, voters(members)).unwrap();
+            assert_eq!(is_refused(&log, group), group != 10, "group {group}");
+        }
     }
-    assert!(!is_refused(&log, 1, 1));
 }
 
 #[test]
@@ -193,45 +164,34 @@ fn a_new_group_starts_after_the_loss_of_a_segment() {
         let log = open(&dir);
         log.create_group(8, voters(&[1, 2, 3])).unwrap();
         log.create_group(9, ConfState::default()).unwrap();
-        assert!(!is_refused(&log, 8, 1) && !is_refused(&log, 9, 1), "{how}");
+        assert!(!is_refused(&log, 8) && !is_refused(&log, 9), "{how}");
         drop(log);
         assert!(grants_vote(&dir, GROUP), "{how}");
     }
 }
 
 #[test]
-fn the_group_id_is_free_again_once_a_new_member_has_started() {
-    let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
-    repair(&dir, &["--accept-loss"]);
-    let log = open(&dir);
-    log.create_group(GROUP, ConfState::default()).unwrap();
-    assert!(!is_refused(&log, GROUP, 4));
-    log.remove_group(GROUP).unwrap();
-    log.create_group(GROUP, voters(&[1, 2, 3])).unwrap();
-    assert!(!is_refused(&log, GROUP, 1));
-    assert_eq!(marks(dir.path()), [""; 0]);
-}
-
-#[test]
-fn a_log_that_gets_a_new_node_id_creates_the_group_afresh() {
-    let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
-    repair(&dir, &["--accept-loss"]);
-    let storage = options().node_id(4).open_group(&dir, GROUP, Some(ConfState::default())).unwrap();
-    assert_eq!(storage.recovered().forgotten, None);
-}
-
-#[test]
-fn a_backup_has_the_marks() {
+fn a_backup_and_an_archive_have_the_tombstones() {
     let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
     repair(&dir, &["--accept-loss"]);
     let backup = TempDir::new().unwrap();
     // An interrupted backup has left these.
-    for name in [seawall::UnfinishedBackup::MARKER, "dropped-group-8.term-1.commit-1.members-1"] {
+    for name in [seawall::UnfinishedBackup::MARKER, "lost-data", "dropped-group-8.term-1.commit-1.members-1"]
+    {
         std::fs::write(backup.path().join(name), b"").unwrap();
     }
-    open(&dir).backup(&backup).unwrap();
-    assert_eq!(marks(backup.path()), [MARK]);
+    let log = open(&dir);
+    log.backup(&backup).unwrap();
     assert!(!grants_vote(&backup, GROUP));
+
+    let archive = TempDir::new().unwrap();
+    Archiver::new(&log, Arc::new(Directory::open(archive.path()).unwrap())).save().unwrap();
+    let restored = TempDir::new().unwrap();
+    let output =
+        seawall(&["archive", "restore", archive.path().to_str().unwrap(), restored.path().to_str().unwrap()]);
+    assert_eq!(output.status.code(), Some(0), "{}", text(&output));
+    assert!(!grants_vote(&restored, GROUP));
+    assert!(grants_vote(&restored, 8));
 }
 
 #[test]
@@ -243,7 +203,7 @@ fn the_golden_marks_and_a_form_of_a_later_release_apply_to_their_groups() {
     golden::put(dir.path(), &golden::files_in(&marks));
     std::fs::write(dir.path().join("dropped-group-9.v2.anything"), b"").unwrap();
     let log = open_as_node_1(&dir);
-    for (group, expected) in [(GROUP, Some((5, 3))), (8, Some((0, 0))), (9, Some((0, 0))), (10, None)] {
+    for (group, expected) in [(GROUP, Some((5, 0))), (8, Some((0, 0))), (9, Some((0, 0))), (10, None)] {
         let forgotten = log.create_group(group, voters(&[1, 2, 3])).unwrap().recovered().forgotten;
         assert_eq!(forgotten.map(|it| (it.term, it.index)), expected, "group {group}");
     }

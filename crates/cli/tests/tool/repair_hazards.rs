@@ -169,7 +169,7 @@ fn a_member_is_warned_of_an_unproven_end_and_of_an_undo() {
     std::fs::remove_file(dir.path().join("superblock")).unwrap();
     assert_has(&repair(0, dir.path(), &["--owner", "3", "--yes"]), "NOTHING PROVES WHERE THIS LOG ENDED");
     for args in [&["--undo"][..], &["--undo", "--yes"]] {
-        assert_has(&repair(0, dir.path(), args), "must not vote or rejoin");
+        assert_has(&repair(0, dir.path(), args), "must not vote");
     }
 }
 
@@ -195,7 +195,7 @@ fn a_repeat_warns_of_an_interrupted_loss_and_an_undo_names_the_earlier_repair() 
     assert!(!repair(0, dir.path(), &[]).contains("must not vote"));
     // A repair that is killed at its last step leaves this file.
     std::fs::write(dir.path().join("repair-1").join(seawall::repair::UNFINISHED_LOSS), b"").unwrap();
-    assert_has(&repair(0, dir.path(), &["--yes", "--accept-loss"]), "must not vote or rejoin");
+    assert_has(&repair(0, dir.path(), &["--yes", "--accept-loss"]), "must not vote");
     std::fs::remove_file(dir.path().join("superblock")).unwrap();
     assert_has(&repair(0, dir.path(), &["--owner", "3", "--yes"]), "repair-1 is of an earlier repair");
     let undone = repair(0, dir.path(), &["--undo", "--yes"]);

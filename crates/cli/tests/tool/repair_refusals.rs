@@ -71,7 +71,7 @@ fn run(status: i32, command: &str, dir: &TempDir, args: &[&str]) -> String {
     text(&output)
 }
 
-/// The groups that a `ReadyLoop` refuses to start.
+/// The groups that are marked.
 fn refused(dir: &TempDir) -> Vec<u64> {
     let log = open_as(1, dir.path());
     let refused = log.groups().into_iter().filter(|group| is_refused_for_lost_data(&log, *group)).collect();
@@ -88,18 +88,22 @@ fn corrupt(dir: &TempDir, needle: &str) {
 }
 
 #[test]
-fn a_member_that_may_have_lost_a_vote_starts_only_alone_or_after_a_forced_recovery() {
+fn a_member_that_may_have_lost_a_vote_is_marked_until_a_recovery() {
     for how in ["--accept-loss", "--cut"] {
         let dir = member_that_lost_its_vote();
         run(0, "repair", &dir, &["--yes", how]);
-        assert_eq!(refused(&dir), [SHARED], "{how}");
+        assert_eq!(refused(&dir), [SHARED, ALONE], "{how}");
+        run(0, "recover", &dir, &["--group", "2", "--restored"]);
+        assert_eq!(refused(&dir), [SHARED, ALONE], "{how}");
+        let said = run(0, "recover", &dir, &["--group", "2", "--restored", "--yes"]);
+        assert!(said.contains("group 2 may vote again"), "{said}");
         assert_eq!(refused(&dir), [SHARED], "{how}");
         run(0, "recover", &dir, &["--group", "1", "--voters", "1", "--yes"]);
         assert_eq!(refused(&dir), [0; 0], "{how}");
     }
 }
 
-/// These files are empty, so their names are their whole format. A later release must find them.
+/// A later release must find these files.
 #[test]
 fn the_names_of_the_files_that_record_a_loss_never_change() {
     let dir = member_that_lost_its_vote();
@@ -122,7 +126,7 @@ fn a_forced_recovery_may_directly_follow_a_cut() {
     let dir = member_that_lost_its_vote();
     run(0, "repair", &dir, &["--cut", "--yes"]);
     run(0, "recover", &dir, &["--group", "1", "--voters", "1", "--yes"]);
-    assert_eq!(refused(&dir), [0; 0]);
+    assert_eq!(refused(&dir), [ALONE]);
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn only_the_group_that_loses_an_entry_is_marked() {
     let dir = member(1);
     corrupt(&dir, "alone 5.");
     run(0, "repair", &dir, &["--yes", "--accept-loss"]);
-    assert_eq!(refused(&dir), [0; 0]);
+    assert_eq!(refused(&dir), [ALONE]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use raft::eraftpb::{ConfState, Entry, HardState};
 use seawall::Options;
-use seawall::raft::{Error, RaftLog, RaftOptions, ReadyLoop, StartProblem};
+use seawall::raft::{RaftLog, RaftOptions};
 
 pub fn seawall(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_seawall")).args(args).output().unwrap()
@@ -71,22 +71,9 @@ pub fn raft_log(dir: &Path) -> RaftLog {
     log
 }
 
-/// Tries to start the group with a `ReadyLoop`, as the log's own node.
+/// Whether the group is marked, so that no driver lets it vote.
 pub fn is_refused_for_lost_data(log: &RaftLog, group: u64) -> bool {
-    let config = raft::Config::new(log.node_id().unwrap());
-    let logger = slog::Logger::root(slog::Discard, slog::o!());
-    let storage = log.group(group).unwrap();
-    let started = match storage.recovered().durably_applied {
-        None => ReadyLoop::start(&config, storage, &logger).map(drop),
-        Some((index, term)) => {
-            let mut position = raft::eraftpb::SnapshotMetadata::default();
-            position.index = index;
-            position.term = term;
-            position.set_conf_state(storage.conf_state());
-            ReadyLoop::start_durable(&config, storage, &logger, &position).map(drop)
-        }
-    };
-    matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. }))
+    log.group(group).unwrap().recovered().forgotten.is_some()
 }
 
 pub fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {

@@ -144,18 +144,31 @@ pub enum Error {
         source: Arc<io::Error>,
     },
 
-    /// A repair has dropped the group with its vote, so this vote could be the second in its term.
+    /// The log may have lost votes or entries of this group that it had acknowledged, and openraft
+    /// cannot keep a member out of elections while it catches up.
     #[error(
-        "group {group} must not vote, because a repair has dropped it together with its earlier vote: remove this \
-         node from the group, and add it under a new id on an empty directory. Only if this node is the only voter, \
-         or has never been in the group that now has this id, delete {} and open the log again",
-        mark.display()
+        "group {group} may have lost votes or entries that it had acknowledged, so it must not vote: remove this node \
+         from the group, and add it under a new id on an empty directory. Only if it is the only voter or a new \
+         member, or the whole cluster was restored, run `seawall recover {} --group {group} --restored --yes`",
+        seawall::error::quoted(dir)
     )]
-    Dropped {
+    LostData {
         /// The group.
         group: u64,
-        /// The file that the repair has left.
-        mark: PathBuf,
+        /// The log's directory.
+        dir: PathBuf,
+    },
+
+    /// This node may have voted in this term before `Log::remove_group` removed the group.
+    #[error(
+        "group {group} was removed from this node, which may have voted in term {term} before: start the node again \
+         once the group has a leader, or use a new group id"
+    )]
+    SecondVote {
+        /// The group.
+        group: u64,
+        /// The term of the refused vote.
+        term: u64,
     },
 
     /// A state machine's snapshot cannot be saved or restored.

@@ -4,13 +4,12 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use seawall::groups::{self, Group, GroupLog, Position, State, WriteBatch};
 use seawall::io::Disk;
-use seawall::repair::DropMarks;
 use seawall::{Flush, Health};
 
 use crate::error::{Error, Result};
@@ -37,7 +36,6 @@ pub struct Log {
     /// then shares its snapshot store with the state machine of the group's next `Raft`.
     snapshots: Arc<Mutex<HashMap<u64, Weak<SnapshotStore>>>>,
     stores: StoreOptions,
-    drop_marks: Arc<DropMarks>,
 }
 
 impl fmt::Debug for Log {
@@ -77,8 +75,8 @@ fn kind_of(group: &Group) -> Result<String> {
 
 impl Log {
     fn new(groups: GroupLog, threads: Threads, stores: StoreOptions) -> Result<Log> {
-        let drop_marks = Arc::new(DropMarks::read(groups.wal().disk())?);
-        Ok(Log { groups, threads, leased: Leased::default(), snapshots: Arc::default(), stores, drop_marks })
+        groups.mark_after_loss()?;
+        Ok(Log { groups, threads, leased: Leased::default(), snapshots: Arc::default(), stores })
     }
 
     /// Opens the log in this directory with the default options, creating it if it is missing. It
@@ -130,6 +128,9 @@ impl Log {
         if stored != codec {
             return Err(Error::OtherCodec { group: id, stored: stored.to_owned(), asked: codec });
         }
+        if group.is_marked()? {
+            return Err(self.lost_data(id));
+        }
         Ok(self.raw_log(group))
     }
 
@@ -155,6 +156,9 @@ impl Log {
 
     /// Stages the creation of a group.
     fn creation(&self, mut batch: WriteBatch, id: u64, kind: &str, codec: &str) -> Result<WriteBatch> {
+        if kind != SNAPSHOT && self.groups.tombstone(id)?.has_lost_data {
+            return Err(self.lost_data(id));
+        }
         // A new group must not inherit the snapshot of an earlier one with the same id.
         if self.holds_snapshot(snapshot_group(id)) {
             batch.remove_group(snapshot_group(id))?;
@@ -201,9 +205,8 @@ impl Log {
         Ok(store)
     }
 
-    /// The file that says that a repair has dropped a group with this id.
-    pub(crate) fn drop_mark(&self, id: u64) -> Option<&PathBuf> {
-        self.drop_marks.file_of(id)
+    fn lost_data(&self, group: u64) -> Error {
+        Error::LostData { group, dir: self.groups.wal().disk().path().to_owned() }
     }
 
     pub(crate) fn threads(&self) -> &Threads {
@@ -215,14 +218,14 @@ impl Log {
     }
 
     /// Durably removes a group with all its data, including its snapshot. Its `Raft` must have been
-    /// shut down. The id can be reused.
+    /// shut down. The id can be reused. The log keeps a tombstone with the group's last term.
     ///
     /// # Errors
     /// [`Error::InUse`]; [`Error::Log`] with `NoSuchGroup`, or when the log fails.
     pub async fn remove_group(&self, id: u64) -> Result<()> {
         let _lease = WriterLease::take(&self.leased, id)?;
         let mut batch = self.groups.batch();
-        batch.remove_group(id)?;
+        batch.remove_replica(id)?;
         let snapshots = self.snapshots.lock().remove(&id).and_then(|store| store.upgrade());
         if let Some(snapshots) = snapshots {
             snapshots.retire().await;

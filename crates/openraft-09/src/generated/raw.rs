@@ -6,6 +6,7 @@
 //!  openraft's value                    its location in the group
 //!   an entry                            an entry: index, term, the codec's bytes
 //!   the vote                            field 0
+//!   the mark of lost data               field 1, which `seawall::groups` writes
 //!   the last purged log id              field 4, and the group's first index
 //!   the last committed log id           field 8
 //!   "openraft/" and the codec's name     field 9

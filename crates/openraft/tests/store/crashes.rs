@@ -129,6 +129,8 @@ fn operate(open: &Open, oracle: &mut Oracle, rng: &mut Rng) -> Result<(), Failur
                     vote.committed = true;
                     vote
                 }
+                // The store refuses a first vote in a later term that a removed group has reached.
+                None => Vote::new(1, rng.below(5)),
                 _ => Vote::new(term + 1, rng.below(5)),
             };
             group.vote = Some(vote);

@@ -172,7 +172,8 @@ impl Host {
         context.incarnations.mark_deleted(group);
         // A full disk must not prevent the deletion that frees it. The write is repeated later.
         context.sync_identity().await.ok();
-        let removed = context.tasks.block(move || log.remove_group(group).map(|()| lock)).await;
+        let removed =
+            context.tasks.block(move || log.remove_group_without_tombstone(group).map(|()| lock)).await;
         let lock = removed.map_err(|e| Error::failed(group, e))??;
         self.runtime.unregister(group);
         context.inventory.remove(group);

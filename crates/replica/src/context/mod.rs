@@ -86,6 +86,7 @@ impl Context {
         disk: &Arc<dyn Disk>,
         log: LogUuid,
         groups: &[u64],
+        has_lost_data: bool,
     ) -> Result<Arc<Context>, IdentityError> {
         let troubles = Troubles::default();
         if is_corrupt::<InventoryFile>(&**disk) {
@@ -114,7 +115,8 @@ impl Context {
             );
         }
         let directories = Directories::load(Arc::clone(disk), id, log, may_rebuild)?;
-        let incarnations = Incarnations::load(Arc::clone(disk), &directories, groups.iter().copied())?;
+        let incarnations =
+            Incarnations::load(Arc::clone(disk), &directories, groups.iter().copied(), has_lost_data)?;
         Ok(Arc::new(Context {
             id,
             disk_space: DiskSpace::new(&settings),
@@ -239,6 +241,7 @@ impl Context {
     pub(crate) fn for_test() -> Arc<Context> {
         let disk: Arc<dyn Disk> = Arc::new(seawall::io::sim::SimDisk::new());
         let wal = seawall::Options::new().threads(false).segment_size(64 << 10).open_on(Arc::clone(&disk));
-        Context::load(1, Settings::default(), Metrics::new(1), &disk, wal.unwrap().uuid(), &[]).unwrap()
+        Context::load(1, Settings::default(), Metrics::new(1), &disk, wal.unwrap().uuid(), &[], false)
+            .unwrap()
     }
 }

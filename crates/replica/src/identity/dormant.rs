@@ -18,7 +18,6 @@ use super::identity_file::IdentityFile;
 use super::incarnations::renew_if_rolled_back;
 use super::incarnations_file::IncarnationsFile;
 use super::stored_file::{copy, read, store};
-use super::truncation_mark;
 use crate::wire::starts::Start;
 
 pub(crate) struct DormantIdentity {
@@ -40,7 +39,13 @@ pub(crate) fn log_of_identity(disk: &dyn Disk, id: u64) -> Option<u64> {
 impl DormantIdentity {
     /// Copies the identity files into the directory of the log that is set aside. Blocks.
     pub(crate) fn save(from: &dyn Disk, to: &dyn Disk) -> Result<(), IdentityError> {
-        truncation_mark::copy(from, to)?;
+        let failed = |e| IdentityError::Write {
+            path: to.path().display().to_string(),
+            source: std::io::Error::other(e),
+        };
+        if seawall::LostData::awaits_host(from).map_err(failed)? {
+            seawall::LostData::set(to).map_err(failed)?;
+        }
         copy::<IdentityFile>(from, to)?;
         copy::<IncarnationsFile>(from, to)
     }

@@ -16,7 +16,6 @@ use super::error::IdentityError;
 use super::incarnations_file::IncarnationsFile;
 use super::record::{GroupStart, ReplicaRecord, Standing};
 use super::stored_file::{self, StoredFile};
-use super::truncation_mark;
 use crate::util::random::random_id;
 use crate::wire::registry::HistoryId;
 use crate::wire::starts::{Start, Starts};
@@ -62,12 +61,13 @@ fn renew(contents: &mut IncarnationsFile, may_exist: impl Fn(u64) -> bool) {
 
 impl Incarnations {
     /// Reads the file, and counts a start. If the file is missing, corrupt or of another directory,
-    /// the `existing` groups get new replica ids, and count as restored. If a repair has truncated
-    /// the log, they get new ids and count as rolled back. Blocks.
+    /// the `existing` groups get new replica ids, and count as restored. If the log may have lost
+    /// acknowledged records, they durably get new ids and count as rolled back. Blocks.
     pub(crate) fn load(
         disk: Arc<dyn Disk>,
         directories: &Directories,
         existing: impl Iterator<Item = u64>,
+        has_lost_data: bool,
     ) -> Result<Incarnations, IdentityError> {
         let directory = directories.own();
         let stored = stored_file::read_unless_corrupt::<IncarnationsFile>(&*disk)?;
@@ -78,13 +78,12 @@ impl Incarnations {
             peers: BTreeMap::new(),
             replicas: existing.map(|group| (group, ReplicaRecord::restored())).collect(),
         });
-        if truncation_mark::exists(&*disk)? {
-            // The truncation may have taken whole groups.
+        if has_lost_data {
+            // The loss may have taken whole groups.
             renew(&mut contents, |_| true);
             // Without the identity file, the next start would count these replicas as restored.
             directories.sync()?;
             stored_file::store(&*disk, &contents)?;
-            truncation_mark::remove(&*disk)?;
         }
         let incarnation = AtomicU64::new(contents.starts.latest().incarnation);
         let shown = Mutex::new(ShownStarts { starts: contents.starts.clone(), is_final: false });
@@ -183,6 +182,11 @@ impl Incarnations {
     pub(crate) fn is_restored(&self, group: u64) -> bool {
         self.record(group)
             .is_some_and(|record| matches!(record.standing, Standing::Restored | Standing::Rejoining))
+    }
+
+    /// Whether the replica of a group is restored, and has not met a registered one since.
+    pub(crate) fn awaits_recovery(&self, group: u64) -> bool {
+        self.record(group).is_some_and(|record| record.standing == Standing::Restored)
     }
 
     /// Notes that the group is about to be deleted, so that the next replica gets another id.

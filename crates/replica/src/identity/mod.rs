@@ -56,7 +56,6 @@ mod record;
 mod recovery_entries;
 mod reservation;
 mod stored_file;
-mod truncation_mark;
 
 pub(crate) use self::containment::{Containment, DisownedReplica};
 pub(crate) use self::directories::Directories;

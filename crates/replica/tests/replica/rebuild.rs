@@ -553,9 +553,9 @@ async fn a_truncated_member_is_registered_anew_by_the_others() {
     let (name, sector) = in_segments.rfind(|sector| is_cut(sector)).unwrap();
     overwrite_sector(&disk, name, *sector);
     repair(&disk, Choice::Cut);
-    assert!(disk.contents("replica/truncated").is_some());
+    assert!(disk.contents("lost-data").is_some());
     start(&mut cluster, 3, disk.clone(), HostOptions::new()).await.unwrap();
-    assert!(disk.contents("replica/truncated").is_none());
+    assert!(disk.contents("lost-data").is_none());
     assert_is_whole(&mut cluster).await;
 }
 

@@ -4,7 +4,6 @@ use ::raft::Config;
 use ::raft::eraftpb::Snapshot;
 
 use crate::raft::drivers::driving::guards::wait_until_durable;
-use crate::raft::store::dropped_groups::unmark_new_member;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::{Error, GroupStorage, Result, StartProblem};
 
@@ -21,7 +20,6 @@ pub(super) fn claim(config: &Config, storage: &GroupStorage) -> Result<Drive> {
     if let Some(owner) = storage.log().node_id().filter(|owner| *owner != config.id) {
         return Err(refuse(StartProblem::OtherNode { configured: config.id, owner }));
     }
-    unmark_new_member(storage, config.id)?;
     if storage.recovered().forgotten.is_some() {
         return Err(refuse(StartProblem::LostData));
     }

@@ -15,11 +15,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("DropUnmarked", "a group that a repair has dropped votes again",
         &[at("raft_log", &["repair::a_dropped_group_has_lost_data"])], &[
-        edit("src/groups/repair/plan.rs", "repairing.mark_dropped(steps.drop_marks())?", "drop(steps)"),
+        edit("src/groups/repair/group_steps.rs", "GroupTombstone { has_lost_data: «true»", "false"),
     ]),
     mutant("CutUnmarked", "a group that a truncation has removed votes again",
         &[at("raft_log", &["repair::a_group_that_a_truncation_discards"])], &[
-        edit("src/repair/drop_marks.rs", "groups = «&groups - &groups_of(remaining)»", "&groups & &groups_of(remaining)"),
+        edit("src/repair/discarded_groups.rs", "None => «true»", "false"),
     ]),
     mutant("RebuiltUnchecked", "a rebuilt block has other effects than the lost one",
         &[at("raft_log", &["repair::a_lost_sector_is_not_rebuilt"])], &[

@@ -97,7 +97,7 @@ impl Log {
         }
     }
 
-    /// Tries to start every Raft group. Returns those that are refused because they have lost data.
+    /// The Raft groups that are marked as having lost data.
     pub fn refused_groups(&self) -> Vec<u64> {
         let Log::Raft(log) = self else { return Vec::new() };
         log.groups().into_iter().filter(|group| is_refused_for_lost_data(log, *group)).collect()

@@ -67,12 +67,12 @@ fn check_promises(
         return Err("the plan discards all records, but the result or its JSON differs".to_owned());
     }
     promises::commits_are_real(before, after)?;
-    if promises::has_lost_acknowledged(before, after) && !text.contains("must not vote or rejoin") {
+    if promises::has_lost_acknowledged(before, after) && !text.contains("must not vote") {
         return Err("the member is not told of its loss".to_owned());
     }
     let refused = log.refused_groups();
     promises::no_replica_starts_after_a_loss(before, after, &refused)?;
-    if !refused.is_empty() && !text.contains("must not vote or rejoin") {
+    if !refused.is_empty() && !text.contains("must not vote") {
         return Err(format!("groups {refused:?} do not start, and the plan has not said so"));
     }
     promises::no_dropped_group_starts_again(before, readable, log)?;

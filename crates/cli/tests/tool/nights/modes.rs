@@ -52,7 +52,7 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
         promises::no_replica_starts_after_a_loss(&world.truth, &after, &log.refused_groups())?;
         promises::no_dropped_group_starts_again(&world.truth, &readable, &log)?;
     }
-    let is_told = session.transcript.contains("must not vote or rejoin");
+    let is_told = session.transcript.contains("must not vote");
     if promises::has_lost_acknowledged(&world.truth, &after)
         && !is_told
         && !has_lost_the_evidence(world, damage)

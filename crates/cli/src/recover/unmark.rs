@@ -1,0 +1,68 @@
+//! `recover --restored` without `--voters`: lets groups that may have lost data vote again, under
+//! raft-rs or openraft.
+
+use std::path::Path;
+
+use seawall::LostData;
+use seawall::groups::GroupOptions;
+use seawall::raft::RaftOptions;
+use serde_json::json;
+
+use super::args::Args;
+use crate::exit_status::Health;
+use crate::failure::Failure;
+use crate::output::{Format, say};
+use crate::phrases::list;
+use crate::repair::log_and_undo_dirs::open;
+use crate::space_usage::{self, Kind};
+use crate::{open_log_view, purge, style};
+
+const WARNING: &str = "THESE GROUPS WILL VOTE WITH THE DATA THAT THEY HAVE. Beside a member that was not restored, that \
+                       can replace committed entries. This cannot be undone";
+
+pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
+    for dir in &args.dirs {
+        if LostData::is_of_host(&*open(dir)?)? {
+            let why =
+                format!("{} is a host's of seawall-replica: name its voters with --voters", dir.display());
+            return Err(Failure::Undone(why));
+        }
+    }
+    if format == Format::Text {
+        say!("{}", style::wrong(WARNING));
+    }
+    for dir in args.dirs.iter().filter(|_| args.yes) {
+        let unmarked = unmark(dir, |group| args.all_groups || args.group.contains(&group))?;
+        match format {
+            Format::Json => {}
+            Format::Text if unmarked.is_empty() => say!("{}: none of these groups was marked", dir.display()),
+            Format::Text => say!("{}: done; {} may vote again", dir.display(), list("group", &unmarked)),
+        }
+    }
+    if format == Format::Json {
+        say!("{:#}", json!({ "done": args.yes, "groups": [], "written": [] }));
+    } else if !args.yes {
+        say!("nothing was changed; add --yes to apply");
+    }
+    Ok(Health::Good)
+}
+
+fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure> {
+    let view = open_log_view::open_damaged(dir)?;
+    let kind = space_usage::kind(dir, &view);
+    let options = purge::options(&view);
+    drop(view);
+    let unmarked;
+    if kind == Kind::Raft {
+        let log = RaftOptions::new().wal(options).allow_other_records(true).open(dir)?;
+        unmarked = log.unmark(chosen)?;
+        log.close()?;
+    } else {
+        // Even a log without a group may have tombstones, or the ids of discarded groups.
+        let log = GroupOptions::new().wal(options).allow_other_records(kind == Kind::Groups).open(dir)?;
+        log.mark_after_loss()?;
+        unmarked = log.unmark(chosen)?;
+        log.close()?;
+    }
+    Ok(unmarked)
+}

@@ -1,0 +1,129 @@
+//! Turns the log's [`LostData`] into the marks of its Raft groups, for raft-rs and openraft alike.
+//!
+//! A group that exists gets its field [`MARK`]. One that is gone gets a [`GroupTombstone`], which
+//! passes the mark on to the next group with its id. Any number of groups share one sync.
+
+use std::ops::Bound;
+
+use super::group::Group;
+use super::log::GroupLog;
+use crate::groups::store::batch::WriteBatch;
+use crate::groups::types::error::Result;
+use crate::groups::types::group_tombstone::{GroupTombstone, PREFIX};
+use crate::groups::types::key_types::KeyScope;
+use crate::groups::types::position::Position;
+use crate::groups::types::raft_signature::{HARD_STATE, MARK, is_of_openraft, is_of_raft, mark_of};
+use crate::{Flush, LostData};
+
+/// The value of [`MARK`] while no leader has said how much the member must catch up.
+const NOT_FINAL: [u8; 1] = [0];
+
+impl Group {
+    /// Whether this Raft group may have lost acknowledged data.
+    ///
+    /// # Errors
+    /// As [`Group::state`].
+    #[doc(hidden)]
+    pub fn is_marked(&self) -> Result<bool> {
+        let state = self.state()?;
+        Ok((is_of_raft(&state) || is_of_openraft(&state)) && mark_of(&state).is_some())
+    }
+}
+
+impl GroupLog {
+    /// Durably marks the Raft groups that may have lost acknowledged data, and clears the log's
+    /// record of the loss. A Raft layer calls it at the end of its open.
+    ///
+    /// # Errors
+    /// [`Error::Log`](crate::groups::Error::Log).
+    #[doc(hidden)]
+    pub fn mark_after_loss(&self) -> Result<()> {
+        let disk = self.wal().disk();
+        let lost = LostData::read(&**disk, self.wal().durable_lsn())?;
+        // A host takes new replica ids instead, which may still vote in a forced recovery.
+        if lost == LostData::default() || LostData::is_of_host(&**disk)? {
+            return Ok(());
+        }
+        let mut batch = self.batch();
+        for id in self.groups().into_iter().filter(|id| lost.affects_all || lost.groups.contains_key(id)) {
+            let Some(group) = self.group(id) else { continue };
+            let state = group.state()?;
+            if is_of_raft(&state) || is_of_openraft(&state) {
+                let (hard, _) = state.get(HARD_STATE).unwrap_or_default();
+                let earlier = mark_of(&state).unwrap_or_default();
+                let at = Position { index: hard.index.max(earlier.index), term: hard.term.max(earlier.term) };
+                batch.set(id, MARK, at, &NOT_FINAL)?;
+                self.submit_if_large(&mut batch)?;
+            }
+        }
+        for (&id, &term) in lost.groups.iter().filter(|(id, _)| self.group(**id).is_none()) {
+            let earlier = self.tombstone(id)?.at_least(term, 0);
+            batch.put_tombstone(id, GroupTombstone { has_lost_data: true, ..earlier })?;
+            self.submit_if_large(&mut batch)?;
+        }
+        self.commit_marks(batch)?;
+        Ok(LostData::clear(&**disk, self.wal().durable_lsn())?)
+    }
+
+    /// Durably removes the marks of the `chosen` groups, including those in tombstones, so that they
+    /// vote with the data that they have. Returns the groups that had one.
+    ///
+    /// # Errors
+    /// [`Error::Log`](crate::groups::Error::Log).
+    #[doc(hidden)]
+    pub fn unmark(&self, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>> {
+        let mut unmarked = Vec::new();
+        let mut batch = self.batch();
+        for group in self.groups().into_iter().filter(|id| chosen(*id)).filter_map(|id| self.group(id)) {
+            if group.is_marked()? {
+                batch.set(group.id(), MARK, Position::default(), &[])?;
+                unmarked.push(group.id());
+                self.submit_if_large(&mut batch)?;
+            }
+        }
+        for id in self.ids_with_tombstone().into_iter().filter(|id| chosen(*id) && self.group(*id).is_none())
+        {
+            if self.tombstone(id)?.has_lost_data {
+                batch.delete(KeyScope::Log, &GroupTombstone::key(id))?;
+                unmarked.push(id);
+                self.submit_if_large(&mut batch)?;
+            }
+        }
+        if !unmarked.is_empty() {
+            self.commit_marks(batch)?;
+        }
+        unmarked.sort_unstable();
+        Ok(unmarked)
+    }
+
+    /// What the log remembers of earlier groups with this id; the default if there was none.
+    ///
+    /// # Errors
+    /// [`Error::Content`](crate::groups::Error::Content) if a newer release has written it.
+    #[doc(hidden)]
+    pub fn tombstone(&self, group: u64) -> Result<GroupTombstone> {
+        self.wal().opener().check()?;
+        self.all_groups().log_keys().contents.read().keys.tombstone(group)
+    }
+
+    fn ids_with_tombstone(&self) -> Vec<u64> {
+        let contents = self.all_groups().log_keys().contents.read();
+        let keys = contents.keys.range(Bound::Included(PREFIX), Bound::Unbounded);
+        keys.filter_map(|(key, _)| GroupTombstone::group_of(key)).collect()
+    }
+
+    fn submit_if_large(&self, batch: &mut WriteBatch) -> Result<()> {
+        if batch.size_in_log() > self.wal().max_batch_size() / 2 {
+            batch.allow_reserve();
+            drop(self.submit_with(std::mem::replace(batch, self.batch()), Flush::WithNext)?);
+        }
+        Ok(())
+    }
+
+    /// A log must open on a full disk, or nothing could free its space.
+    fn commit_marks(&self, mut last: WriteBatch) -> Result<()> {
+        last.allow_reserve();
+        self.commit(last)?;
+        self.sync()
+    }
+}

@@ -1,0 +1,52 @@
+//! How a group starts if the log has had another with its id, and has its [`GroupTombstone`].
+//!
+//! | the new group | starts |
+//! |---|---|
+//! | follows one that has lost data | marked, until it has caught up with a leader of that term or a later one |
+//! | begins after an entry | with the earlier term and vote, so that its caller may still store those |
+//! | is founded with this member | above the earlier term |
+//! | joins | without a term, or it would ignore a leader with a lower one |
+//!
+//! A joining member therefore relies on its driver not to vote at or below
+//! [`GroupStorage::earlier_term`].
+
+use ::raft::eraftpb::ConfState;
+
+use super::state::{Fixed, Forgotten, Hard};
+use super::storage::GroupStorage;
+use crate::groups::GroupTombstone;
+
+/// The state with which a group is created, given that of a group that never existed. `node` is the
+/// log's node id.
+pub(super) fn initial_state(
+    new: Fixed,
+    members: &ConfState,
+    node: Option<u64>,
+    earlier: GroupTombstone,
+) -> Fixed {
+    let GroupTombstone { term, vote, has_lost_data } = earlier;
+    if has_lost_data {
+        return Fixed { forgotten: Some(Forgotten::at_least(0, term)), ..new };
+    }
+    if term == 0 || new.hard.term > term {
+        return new;
+    }
+    if new.applied.index > 0 {
+        return Fixed { hard: Hard { term, vote, ..new.hard }, ..new };
+    }
+    let is_founder = match node {
+        Some(node) => members.voters.contains(&node),
+        None => !members.voters.is_empty(),
+    };
+    if is_founder { Fixed { hard: Hard { term: term.saturating_add(1), ..new.hard }, ..new } } else { new }
+}
+
+impl GroupStorage {
+    /// The highest term of an earlier group with this id in this log, or 0. This member may have
+    /// voted in any term up to it, and a late message of such a term proves no loss.
+    #[allow(dead_code)] // for the drivers
+    pub(in crate::raft) fn earlier_term(&self) -> u64 {
+        // The group could not have been created on an unreadable tombstone.
+        self.shared().log().tombstone(self.id()).map_or(0, |earlier| earlier.term)
+    }
+}
