@@ -252,8 +252,8 @@ impl GroupLog {
     /// Copies a consistent snapshot of all groups into `dir`, which must be empty or missing. Every
     /// checksum is verified during the copy.
     ///
-    /// A replica restored from a backup has lost the data that it acknowledged since. Read what to
-    /// do (`docs/recover/lost-data.md`) before you start one.
+    /// A replica restored from a backup has lost the data that it acknowledged since, so a Raft
+    /// layer marks it (`docs/recover/lost-data.md`).
     ///
     /// # Errors
     /// As [`Wal::backup`].

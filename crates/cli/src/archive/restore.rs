@@ -186,7 +186,7 @@ fn print_result(dir: &Path, restored: Restored, replicas: &Replicas) {
     say!("{}: {segments} segments with {bytes} bytes, up to LSN {end}", dir.display());
     if replicas.waiting > 0 {
         say!(
-            "{} Raft groups have other voters: this member neither votes nor campaigns in them until it has \
+            "{} Raft groups are marked: this member neither votes nor campaigns in them until it has \
              caught up. If no other node is left, see --whole-cluster",
             replicas.waiting
         );

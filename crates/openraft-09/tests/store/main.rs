@@ -13,7 +13,6 @@ mod crashes;
 #[path = "../../../openraft/tests/store/dropped.rs"]
 mod dropped;
 mod guide;
-mod isolated;
 #[path = "../../../openraft/tests/store/migrate.rs"]
 mod migrate;
 #[path = "../../../openraft/tests/store/snapshots.rs"]

@@ -12,7 +12,6 @@ mod disk;
 mod dropped;
 mod encodings;
 mod golden_files;
-mod isolated;
 mod migrate;
 mod restored_leader;
 mod snapshots;
