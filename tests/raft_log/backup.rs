@@ -186,6 +186,8 @@ fn full_target_is_cleaned_up() {
         failed += 1;
     }
     assert!(failed > 5);
+    // The first open of a backup writes its marks.
+    target.set_space(None);
     check_copy(&target);
 }
 

@@ -57,7 +57,7 @@ fn run(steps: Vec<(u64, Step)>, together: usize, relocate: u64, codec: Option<Ar
             let known = models.contains_key(id);
             if matches!(step, Step::Append { .. }) && !known {
                 node.create(*id);
-                models.insert(*id, Arc::new(Model::new(&[1, 2, 3])));
+                models.insert(*id, Arc::new(Model::created_in(node.log(), *id, &[1, 2, 3])));
             }
             if let Some(m) = models.get_mut(id) {
                 take(&mut batch, *id, Arc::make_mut(m), step).unwrap();
@@ -75,7 +75,7 @@ fn run(steps: Vec<(u64, Step)>, together: usize, relocate: u64, codec: Option<Ar
                 }
                 (Step::Create, None) => {
                     node.create(*id);
-                    models.insert(*id, Arc::new(Model::new(&[1, 2, 3])));
+                    models.insert(*id, Arc::new(Model::created_in(node.log(), *id, &[1, 2, 3])));
                 }
                 (Step::CreateBehind { index, term }, known) => {
                     let known = known.is_some();

@@ -73,7 +73,7 @@ fn run(disk: &SimDisk, models: &mut Models, steps: &[(u64, Step)]) {
             }
             Step::Append { .. } | Step::Create if !known => {
                 log.create_group(*id, conf(&[1, 2, 3])).unwrap();
-                models.insert(*id, Arc::new(Model::new(&[1, 2, 3])));
+                models.insert(*id, Arc::new(Model::created_in(&log, *id, &[1, 2, 3])));
             }
             _ => {}
         }

@@ -80,7 +80,7 @@ fn group_churn() {
             w.node.log().remove_group(id).unwrap();
         }
         w.node.create(id);
-        w.append(id..=id, 1, 40 + round % 50, 1, round % 2 == 0);
+        w.append(id..=id, 1, 40 + round % 50, 1 + round, round % 2 == 0);
         w.since += 8192;
         w.tick();
     }

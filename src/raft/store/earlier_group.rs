@@ -3,9 +3,8 @@
 //! | the new group | starts |
 //! |---|---|
 //! | follows one that has lost data | marked, until it has caught up with a leader of that term or a later one |
-//! | begins after an entry | with the earlier term and vote, so that its caller may still store those |
 //! | is founded with this member | above the earlier term |
-//! | joins | without a term, or it would ignore a leader with a lower one |
+//! | joins, or begins after an entry | without that term, or it would ignore a leader with a lower one |
 //!
 //! A joining member therefore relies on its driver not to vote at or below
 //! [`GroupStorage::earlier_term`].
@@ -24,15 +23,12 @@ pub(super) fn initial_state(
     node: Option<u64>,
     earlier: GroupTombstone,
 ) -> Fixed {
-    let GroupTombstone { term, vote, has_lost_data } = earlier;
+    let GroupTombstone { term, has_lost_data, .. } = earlier;
     if has_lost_data {
         return Fixed { forgotten: Some(Forgotten::at_least(0, term)), ..new };
     }
-    if term == 0 || new.hard.term > term {
+    if term == 0 || new.applied.index > 0 {
         return new;
-    }
-    if new.applied.index > 0 {
-        return Fixed { hard: Hard { term, vote, ..new.hard }, ..new };
     }
     let is_founder = match node {
         Some(node) => members.voters.contains(&node),

@@ -215,7 +215,7 @@ fn remove_offline(world: &World, server: &Server, group: &Incarnation) {
         && let Some(storage) = log.group(group.group)
     {
         let is_empty = storage.recovered().last_index == 0;
-        log.remove_group(group.group).expect("the disk is healthy");
+        log.remove_group_without_tombstone(group.group).expect("the disk is healthy");
         // `Partitions` does not join again by itself if the deleted replica was not registered.
         let volume = server.volume().id;
         if is_empty || !group.membership().is_intact(server.id, volume) {

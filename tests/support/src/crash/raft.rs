@@ -76,7 +76,7 @@ fn operate(log: &RaftLog, after: &mut Models, rng: &mut Rng) -> Result<()> {
                 let at = (1 + rng.below(60), 1 + rng.below(4));
                 return model::create_behind(log, id, after, at, &voters);
             }
-            after.insert(id, Arc::new(Model::new(&voters)));
+            after.insert(id, Arc::new(Model::created_in(log, id, &voters)));
             log.create_group(id, conf(&voters)).map(|_| ())
         }
         0 if rng.below(2) == 0 => {

@@ -132,7 +132,7 @@ impl Node {
             let at = (u64::from(input.below(64)), u64::from(input.below(4)));
             model::create_behind(&self.log, id, &mut state, at, &voters)
         } else if let Entry::Vacant(vacant) = state.entry(id) {
-            vacant.insert(Arc::new(Model::new(&voters)));
+            vacant.insert(Arc::new(Model::created_in(&self.log, id, &voters)));
             self.log.create_group(id, conf(&voters)).map(drop)
         } else {
             assert!(matches!(self.log.create_group(id, conf(&voters)), Err(Error::GroupExists { .. })));

@@ -164,7 +164,8 @@ impl Worker<'_> {
         self.announce(&[(group, op)]);
         match op {
             Op::Create => drop(self.log.create_group(group, conf(MEMBERS)).unwrap()),
-            Op::Remove => self.log.remove_group(group).unwrap(),
+            // The model begins each group at term 0.
+            Op::Remove => self.log.remove_group_without_tombstone(group).unwrap(),
             Op::Save { index } => {
                 self.log.group(group).unwrap().save_snapshot(index, conf(MEMBERS), state_at(index)).unwrap();
             }

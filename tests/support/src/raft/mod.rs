@@ -185,7 +185,7 @@ pub fn count_live(log: &RaftLog) -> Vec<(u64, u64)> {
         for head in log.wal().segment_reader(segment.id).unwrap().heads() {
             let head = head.unwrap();
             let Some(label) = head.label else { continue };
-            if matches!(label.kind, 0xf0 | 0xf2) {
+            if matches!(label.kind, 0xf0 | 0xf2 | 0xf4 | 0xf6) {
                 let payload = log.wal().read(head.lsn).unwrap().into_bytes();
                 let key = payload[2..][..usize::from(u16::from_le_bytes([payload[0], payload[1]]))].to_vec();
                 newest_keys
@@ -200,6 +200,11 @@ pub fn count_live(log: &RaftLog) -> Vec<(u64, u64)> {
         }
     }
     let mut live = std::collections::BTreeMap::new();
+    for ((_, key), (segment, payload)) in &newest_keys {
+        if key.starts_with(b"\xff\xffseawall/gone/") {
+            *live.entry(*segment).or_insert(0) += seawall::Batch::record_size(*payload, true);
+        }
+    }
     for id in log.groups() {
         let recovered = log.group(id).unwrap().recovered();
         for index in recovered.first_index..=recovered.last_index {

@@ -39,6 +39,20 @@ impl Model {
         Model { conf: (0, conf(voters)), ..Model::default() }
     }
 
+    /// A group that is about to be created in this log. A founder starts above the term in the
+    /// tombstone of its id.
+    pub fn created_in(log: &RaftLog, id: u64, voters: &[u64]) -> Self {
+        let mut model = Model::new(voters);
+        let key = [&b"\xff\xffseawall/gone/"[..], &id.to_be_bytes()].concat();
+        if let Some(value) = log.get(seawall::raft::KeyScope::Log, &key).unwrap()
+            && log.node_id().is_none_or(|node| voters.contains(&node))
+        {
+            let varint = &value[2..=2 + value[2..].iter().position(|byte| *byte < 0x80).unwrap()];
+            model.hard.0 = 1 + varint.iter().rfold(0, |term, byte| term << 7 | u64::from(byte & 0x7f));
+        }
+        model
+    }
+
     /// A new group whose log starts after this entry.
     pub fn behind(at: (u64, u64), voters: &[u64]) -> Self {
         Model {

@@ -206,7 +206,8 @@ impl Worker {
     fn recreate(&mut self, log: &RaftLog, at: usize) -> Fallible<()> {
         let id = self.members[at].id;
         let incarnation = self.members[at].incarnation + 1;
-        log.remove_group(id)?;
+        // The model begins each group at term 0.
+        log.remove_group_without_tombstone(id)?;
         create(log, id)?;
         self.members[at] = Member::new(id, incarnation, compact_after(id, &mut self.random));
         Ok(())
