@@ -109,6 +109,10 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
 fn mark_loss(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<()> {
     let mut discarded = discarded_groups(disk, None)?;
     discarded.append(&mut LostData::listed(&**undo_dir)?);
+    if discarded.is_empty() && !replica_files::is_raft_log(disk)? {
+        // The log has no groups, so it is restored bit for bit.
+        return Ok(());
+    }
     LostData::set_with(&*Dirs::of(disk).at(Side::Primary), discarded)
 }
 

@@ -22,10 +22,14 @@ const WARNING: &str = "THESE GROUPS WILL VOTE WITH THE DATA THAT THEY HAVE. Besi
 
 pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     for dir in &args.dirs {
-        if LostData::is_of_host(&*open(dir)?)? {
-            let why =
-                format!("{} is a host's of seawall-replica: name its voters with --voters", dir.display());
-            return Err(Failure::Undone(why));
+        let disk = open(dir)?;
+        // A host that has taken new replica ids cannot return to the old ones.
+        if LostData::is_of_host(&*disk)? && !(args.all_groups && LostData::awaits_host(&*disk)?) {
+            return Err(Failure::Undone(format!(
+                "{} is a host's of seawall-replica: name its voters with --voters. Only between a repair and the \
+                 next start is --all-groups enough",
+                dir.display()
+            )));
         }
     }
     if format == Format::Text {
@@ -55,7 +59,13 @@ fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure>
     let unmarked;
     if kind == Kind::Raft {
         let log = RaftOptions::new().wal(options).allow_other_records(true).open(dir)?;
-        unmarked = log.unmark(chosen)?;
+        let disk = log.wal().disk();
+        if LostData::awaits_host(&**disk)? {
+            LostData::clear(&**disk, log.wal().durable_lsn())?;
+            unmarked = log.groups();
+        } else {
+            unmarked = log.unmark(chosen)?;
+        }
         log.close()?;
     } else {
         // Even a log without a group may have tombstones, or the ids of discarded groups.

@@ -88,6 +88,9 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
                 "the standby {} is missing: the data acknowledged while the log wrote there is lost",
                 dir.display()
             );
+            say!(
+                "a Raft member then must not vote until it has caught up, so its next start marks its groups"
+            );
             if !args.yes {
                 say!("if it can be mounted again, nothing is lost");
             }

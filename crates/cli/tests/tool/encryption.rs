@@ -143,7 +143,8 @@ fn verify_finds_a_missing_snapshot_without_the_key_or_codec() {
     let append = |index| {
         let mut batch = purged.batch();
         batch.append(9, &[Entry { index, term: 1, data: vec![7; 8000].into(), ..Entry::default() }]).unwrap();
-        batch.set_hard_state(9, &HardState { term: 1, commit: index, ..HardState::default() }).unwrap();
+        let term = purged.group(9).unwrap().hard_state().term.max(1);
+        batch.set_hard_state(9, &HardState { term, commit: index, ..HardState::default() }).unwrap();
         batch.set_applied(9, index, 1).unwrap();
         purged.commit(batch).unwrap();
     };

@@ -167,6 +167,7 @@ fn a_majority_puts_its_logs_back() {
         page.substitute("node-1", &format!("node-{id}"));
         page.run(0);
         page.run(0);
+        page.run(0);
         page
     });
     (1..=3).for_each(|id| cluster.launch(id));

@@ -462,6 +462,7 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     let other = RaftOptions::new().node_id(4).wal(options()).open(dir.path()).unwrap_err();
     assert!(matches!(other, Error::Log(seawall::Error::OwnerMismatch { found: 3, .. })), "{other}");
     let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
+    assert_eq!(log.unmark(|_| true).unwrap(), [7]);
     assert_eq!(log.group(7).unwrap().recovered(), known);
     log.close().unwrap();
     drop(log);

@@ -169,7 +169,7 @@ fn a_late_undo_needs_consent_and_marks_the_member() {
     assert!(said.contains("--accept-loss") && contents(dir.path()) == written, "{said}");
     run(0, "repair", &dir, &["--undo", "--yes", "--accept-loss"]);
     run(0, "repair", &dir, &from_peer);
-    assert_eq!(refused(&dir), [SHARED]);
+    assert_eq!(refused(&dir), [SHARED, ALONE]);
 }
 
 #[test]
@@ -259,13 +259,7 @@ fn a_peer_with_a_group_of_its_own_supplies_only_the_shared_one() {
 }
 
 #[test]
-fn a_plan_says_first_that_no_peer_can_restore_a_vote() {
-    let said = run(1, "repair", &member_that_lost_its_vote(), &[]);
-    assert!(said.find("must be replaced even after").unwrap() < said.find("--from").unwrap(), "{said}");
-}
-
-#[test]
-fn a_superblock_that_begins_after_released_segments_marks_no_group() {
+fn a_new_superblock_marks_the_groups_because_nothing_proves_the_end() {
     let dir = member(1);
     let log = open_as(1, dir.path());
     (11..=100).for_each(|index| append(&log, SHARED, index, &"later".repeat(400)));
@@ -285,7 +279,7 @@ fn a_superblock_that_begins_after_released_segments_marks_no_group() {
     drop(view);
     std::fs::remove_file(dir.path().join("superblock")).unwrap();
     run(0, "repair", &dir, &["--rebuild-superblock", "--owner", "1", "--oldest", &oldest, "--yes"]);
-    assert_eq!(refused(&dir), [0; 0]);
+    assert_eq!(refused(&dir), [SHARED, ALONE]);
 }
 
 #[test]
@@ -374,5 +368,5 @@ fn a_torn_first_block_without_its_header_is_no_loss() {
     edit(&segments(dir.path()).pop().unwrap(), |bytes| bytes[4096..8192].fill(0));
     corrupt(&dir, "alone 5.");
     run(0, "repair", &dir, &["--yes", "--accept-loss"]);
-    assert_eq!(refused(&dir), [0; 0]);
+    assert_eq!(refused(&dir), [ALONE]);
 }

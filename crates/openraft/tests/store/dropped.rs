@@ -14,9 +14,12 @@ use crate::copy::{copy, open, other};
 use crate::support::Nodes;
 use crate::support::version::Vote;
 
-/// A log with a corrupt entry in group 1, after which group 2 was created.
+/// A log with a corrupt entry in group 1, after group 3 and before group 2 was created.
 async fn corrupt() -> SimDisk {
     let disk = SimDisk::new();
+    let log = open(&disk).unwrap();
+    drop(log.group::<Nodes>(3).await.unwrap());
+    log.close().await.unwrap();
     let log = open(&disk).unwrap();
     drop(other(&log).await);
     log.close().await.unwrap();
@@ -69,9 +72,10 @@ async fn the_groups_that_a_truncation_shortens_or_discards_are_refused() {
     let disk = corrupt().await;
     Plan::of(&on(&disk), Choice::Cut).unwrap().apply(None).unwrap();
     let log = open(&disk).unwrap();
-    assert_eq!(log.groups(), [1]);
-    assert!(is_refused(&log, 1).await && is_refused(&log, 2).await);
-    assert!(!is_refused(&log, 3).await);
+    assert_eq!(log.groups(), [3]);
+    for group in 1..=4 {
+        assert_eq!(is_refused(&log, group).await, group != 4, "group {group}");
+    }
 }
 
 #[tokio::test]

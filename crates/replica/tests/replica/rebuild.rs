@@ -388,6 +388,9 @@ fn set_aside_log(disk: &SimDisk, id: u64) -> SimDisk {
 
 async fn put_back(cluster: &mut Cluster, id: u64) {
     let log = set_aside_log(&cluster.kill(id, CrashStyle::KeepAll), id);
+    // The operator accepts that nothing proves the end of a log with a new superblock.
+    assert!(seawall::LostData::awaits_host(&log).unwrap());
+    seawall::LostData::clear(&log, seawall::Lsn::ZERO).unwrap();
     start(cluster, id, log, HostOptions::new()).await.unwrap();
 }
 

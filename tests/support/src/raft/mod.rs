@@ -243,5 +243,7 @@ pub fn check_recount(log: &RaftLog) {
     // writes an empty (marker) block.
     let live = |s: &seawall::raft::Space| s.segments.iter().map(|s| s.live_bytes).collect::<Vec<_>>();
     assert!(space.groups == recounted.groups && live(&space) == live(&recounted), "recounted, it differs");
-    assert_eq!(space.live_bytes, space.groups.iter().map(|g| g.live_bytes).sum::<u64>());
+    assert_eq!(space.live_bytes, live(&space).iter().sum::<u64>());
+    // Tombstones belong to no group.
+    assert!(space.live_bytes >= space.groups.iter().map(|g| g.live_bytes).sum::<u64>());
 }

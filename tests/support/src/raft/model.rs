@@ -45,6 +45,7 @@ impl Model {
         let mut model = Model::new(voters);
         let key = [&b"\xff\xffseawall/gone/"[..], &id.to_be_bytes()].concat();
         if let Some(value) = log.get(seawall::raft::KeyScope::Log, &key).unwrap()
+            && value[1] == 0
             && log.node_id().is_none_or(|node| voters.contains(&node))
         {
             let varint = &value[2..=2 + value[2..].iter().position(|byte| *byte < 0x80).unwrap()];

@@ -55,6 +55,7 @@ fn has_lost_the_evidence(world: &World, damage: &[Damage]) -> bool {
 fn check_promises(
     world: &World,
     text: &str,
+    transcript: &str,
     plan: &Value,
     readable: &BTreeSet<u64>,
     log: &Log,
@@ -72,7 +73,8 @@ fn check_promises(
     }
     let refused = log.refused_groups();
     promises::no_replica_starts_after_a_loss(before, after, &refused)?;
-    if !refused.is_empty() && !text.contains("must not vote") {
+    // Detaching a lost standby marks the groups too.
+    if !refused.is_empty() && !transcript.contains("must not vote") {
         return Err(format!("groups {refused:?} do not start, and the plan has not said so"));
     }
     promises::no_dropped_group_starts_again(before, readable, log)?;
@@ -159,7 +161,7 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
     }
     let log = world.open("log", NODE).map_err(|e| format!("the log does not open: {e}"))?;
     let (text, plan) = session.plan.clone().unwrap_or_default();
-    let ending = match check_promises(world, &text, &plan, &readable, &log) {
+    let ending = match check_promises(world, &text, &session.transcript, &plan, &readable, &log) {
         Err(_) if has_lost_the_evidence(world, damage) && text.contains("other files are gone too") => {
             Ending::WithoutEvidence
         }
