@@ -6,6 +6,7 @@
 //! files are renamed, and newer files are removed. After an interruption, run it again. A file
 //! marks that state, because a repair would take the mixture of files for a loss.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::consent::Consent;
@@ -68,13 +69,14 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
         }
         later_writes::record_discard(undo_dir)?;
     }
+    let lost_groups = if discards_writes { groups_at_risk(disk, undo_dir)? } else { None };
     History::mark_rewound_if_tracked(&*dirs.at(Side::Primary))?;
     let mut done = Undone::default();
     // The identity goes last, so that an interruption cannot leave it beside the truncated log.
     let (identity, others): (Vec<_>, Vec<_>) =
         manifest.directories.iter().partition(|layer| **layer == replica_files::layer());
     for layer in others.into_iter().map(Some).chain([None]).chain(identity.into_iter().map(Some)) {
-        restore(disk, undo_dir, &manifest, layer, discards_writes, &mut done)?;
+        restore(disk, undo_dir, &manifest, layer, lost_groups.as_ref(), &mut done)?;
     }
     match manifest.entries.iter().find(|entry| entry.name == STANDBY_SUPERBLOCK).zip(dirs.standby()) {
         Some((entry, standby)) => {
@@ -90,7 +92,7 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
         }
         None => SuperblockFile::prefer_primary(&dirs)?,
     }
-    if !discards_writes && !manifest.entries.iter().any(|entry| entry.path() == LOST_DATA) {
+    if lost_groups.is_none() && !manifest.entries.iter().any(|entry| entry.path() == LOST_DATA) {
         // The discarded records are back, and durable.
         remove_if_present(disk, LOST_DATA)?;
     }
@@ -104,16 +106,14 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
     Ok(done)
 }
 
-/// Durably records that the later writes are about to be discarded. They may have changed any
-/// group, and may have created groups that the restored log lacks.
-fn mark_loss(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<()> {
-    let mut discarded = discarded_groups(disk, None)?;
-    discarded.append(&mut LostData::listed(&**undo_dir)?);
-    if discarded.is_empty() && !replica_files::is_raft_log(disk)? {
-        // The log has no groups, so it is restored bit for bit.
-        return Ok(());
-    }
-    LostData::set_with(&*Dirs::of(disk).at(Side::Primary), discarded)
+/// The groups that may be gone once the later writes are discarded. `None` for a log without
+/// groups, which needs no mark.
+fn groups_at_risk(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Option<BTreeSet<u64>>> {
+    let mut groups = discarded_groups(disk, None)?;
+    // After an interrupted undo, only this file may show that the log had groups.
+    groups.append(&mut LostData::listed(&**disk)?);
+    groups.append(&mut LostData::listed(&**undo_dir)?);
+    if groups.is_empty() && !replica_files::is_raft_log(disk)? { Ok(None) } else { Ok(Some(groups)) }
 }
 
 /// Only a segment tells a standby that has lost its superblock from one that is not mounted,
@@ -170,7 +170,7 @@ fn restore(
     undo_dir: &Arc<dyn Disk>,
     manifest: &Manifest,
     layer: Option<&Layer>,
-    discards_writes: bool,
+    lost_groups: Option<&BTreeSet<u64>>,
     done: &mut Undone,
 ) -> Result<()> {
     let directory = layer.map(|layer| layer.directory.as_str());
@@ -184,8 +184,8 @@ fn restore(
             None => return Ok(()),
         },
     };
-    // `mark_loss` merges that file with its copy.
-    let is_merged = |name: &str| discards_writes && layer.is_none() && name == LOST_DATA;
+    // The ids in that copy are among the `lost_groups`.
+    let is_merged = |name: &str| lost_groups.is_some() && layer.is_none() && name == LOST_DATA;
     let copied = || here.iter().filter(|e| e.copied && e.name != STANDBY_SUPERBLOCK && !is_merged(&e.name));
     // A segment on the standby is restored there, so that the log does not get two files of it.
     let standby = Dirs::of(&to).standby();
@@ -202,8 +202,8 @@ fn restore(
     }
     restored?;
     // Only now, because an undo that fails before this point has discarded nothing.
-    if discards_writes {
-        mark_loss(disk, undo_dir)?;
+    if let Some(groups) = lost_groups {
+        LostData::set_with(&*Dirs::of(disk).at(Side::Primary), groups.clone())?;
     }
     create_empty(disk, UNFINISHED_UNDO)?;
     for entry in copied() {
