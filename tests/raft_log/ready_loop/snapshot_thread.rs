@@ -152,7 +152,7 @@ impl Episode {
     /// Removes the group before it drops the loop, and then uses the id again.
     fn replace_group(&mut self, position: usize) {
         let group = position as u64 + 1;
-        self.log.remove_group(group).unwrap();
+        self.log.remove_group_without_tombstone(group).unwrap();
         self.gate.open();
         drop(self.members.remove(position));
         self.log.create_group(group, conf(&[1, 2])).unwrap();
