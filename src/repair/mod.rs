@@ -26,8 +26,8 @@
 //!
 //! **A replica that lost acknowledged records must not vote**: it may have voted with them, or
 //! counted towards a majority. A repair marks such a Raft group until it has caught up, even if the
-//! repair drops the group and it is created again. A host of `seawall-replica` takes new replica ids
-//! by itself.
+//! repair drops the group and it is created again. A host of `seawall-replica` takes new replica
+//! ids by itself.
 
 mod backup;
 mod consent;

@@ -2,8 +2,8 @@
 //! a plan, and only a value of this type can.
 //!
 //! A crash between two steps leaves a log that a new plan continues with, or that the undo
-//! restores. The [`Marks`] are written after the steps that need space, and before the first one that
-//! discards anything.
+//! restores. The [`Marks`] are written after the steps that need space, and before the first one
+//! that discards anything.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,8 +63,8 @@ impl Diagnosis {
         Ok(replica_files::directory(self.real_disk())?.is_some())
     }
 
-    /// The groups that lie wholly outside the log that the plan keeps. A truncation finds those after
-    /// its end by itself.
+    /// The groups that lie wholly outside the log that the plan keeps. A truncation finds those
+    /// after its end by itself.
     pub(crate) fn discarded_groups(&self, salvage: Option<&Salvage>) -> Result<BTreeSet<u64>> {
         if salvage.is_some_and(|salvage| salvage.cut().is_none()) {
             return discarded_groups(self.real_disk(), None);

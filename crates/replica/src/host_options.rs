@@ -432,7 +432,8 @@ fn load_context(log: &RaftLog, id: u64, settings: Settings, metrics: Metrics) ->
         LostData::clear(&**wal.disk(), wal.durable_lsn()).map_err(Error::invalid)?;
     }
     // The open of a backup has marked its groups, because nothing showed that it is a host's. Their
-    // new ids keep them out of all elections but that of a forced recovery, which a mark would stop.
+    // new ids keep them out of all elections but that of a forced recovery, which a mark would
+    // stop.
     log.unmark(|group| context.incarnations.awaits_recovery(group))?;
     if let Some(directory) = context.inventory.unfinished_rebuild() {
         // A group that is older than the identity files would count as restored.

@@ -65,8 +65,8 @@ impl GroupLog {
         Ok(LostData::clear(&**disk, self.wal().durable_lsn())?)
     }
 
-    /// Durably removes the marks of the `chosen` groups, including those in tombstones, so that they
-    /// vote with the data that they have. Returns the groups that had one.
+    /// Durably removes the marks of the `chosen` groups, including those in tombstones, so that
+    /// they vote with the data that they have. Returns the groups that had one.
     ///
     /// # Errors
     /// [`Error::Log`](crate::groups::Error::Log).

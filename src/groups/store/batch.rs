@@ -132,11 +132,12 @@ impl WriteBatch {
         self.staged.note(nth, &Change::Remove, Touched::LOG_AND_PURGE)
     }
 
-    /// Like [`WriteBatch::remove_group`], for a Raft group, which leaves a tombstone if it has had a
-    /// term or a mark.
+    /// Like [`WriteBatch::remove_group`], for a Raft group, which leaves a tombstone if it has had
+    /// a term or a mark.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`]; [`Error::Content`] if a newer release has written its last tombstone.
+    /// [`Error::NoSuchGroup`]; [`Error::Content`] if a newer release has written its last
+    /// tombstone.
     #[doc(hidden)]
     pub fn remove_replica(&mut self, group: u64) -> Result<()> {
         let nth = self.existing(group)?;

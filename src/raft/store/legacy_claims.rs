@@ -1,5 +1,5 @@
-//! Turns the key in which a `ReadyLoop` of release ff621e98 kept the unsettled claims that its member
-//! had lost data into the group's mark.
+//! Turns the key in which a `ReadyLoop` of release ff621e98 kept the unsettled claims that its
+//! member had lost data into the group's mark.
 //!
 //! ```text
 //! version u8 = 1 | for each claim: sender varint, index varint, term varint, has_other_leader u8

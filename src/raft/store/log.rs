@@ -315,9 +315,9 @@ impl RaftLog {
     /// are verified. Batches that install or remove snapshots wait for one fsync while that point
     /// is captured; other batches do not wait.
     ///
-    /// A member that starts on the backup has lost the votes and entries that it acknowledged later.
-    /// The backup's first open therefore marks all groups, which do not vote until they have caught
-    /// up (`docs/recover/lost-data.md`).
+    /// A member that starts on the backup has lost the votes and entries that it acknowledged
+    /// later. The backup's first open therefore marks all groups, which do not vote until they have
+    /// caught up (`docs/recover/lost-data.md`).
     ///
     /// # Errors
     /// As [`Wal::backup`]; [`Error::Log`] also when a snapshot fails its checksum.
