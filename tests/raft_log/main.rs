@@ -16,6 +16,7 @@ mod first_start;
 mod full_disk;
 mod golden_files;
 mod keys;
+mod marks;
 mod migration;
 mod model;
 mod newest_segment;

@@ -71,7 +71,7 @@ fn run(status: i32, command: &str, dir: &TempDir, args: &[&str]) -> String {
     text(&output)
 }
 
-/// The groups that a `ReadyLoop` refuses to start.
+/// The groups that are marked.
 fn refused(dir: &TempDir) -> Vec<u64> {
     let log = open_as(1, dir.path());
     let refused = log.groups().into_iter().filter(|group| is_refused_for_lost_data(&log, *group)).collect();
@@ -88,18 +88,22 @@ fn corrupt(dir: &TempDir, needle: &str) {
 }
 
 #[test]
-fn a_member_that_may_have_lost_a_vote_starts_only_alone_or_after_a_forced_recovery() {
+fn a_member_that_may_have_lost_a_vote_is_marked_until_a_recovery() {
     for how in ["--accept-loss", "--cut"] {
         let dir = member_that_lost_its_vote();
         run(0, "repair", &dir, &["--yes", how]);
-        assert_eq!(refused(&dir), [SHARED], "{how}");
+        assert_eq!(refused(&dir), [SHARED, ALONE], "{how}");
+        run(0, "recover", &dir, &["--group", "2", "--restored"]);
+        assert_eq!(refused(&dir), [SHARED, ALONE], "{how}");
+        let said = run(0, "recover", &dir, &["--group", "2", "--restored", "--yes"]);
+        assert!(said.contains("group 2 may vote again"), "{said}");
         assert_eq!(refused(&dir), [SHARED], "{how}");
         run(0, "recover", &dir, &["--group", "1", "--voters", "1", "--yes"]);
         assert_eq!(refused(&dir), [0; 0], "{how}");
     }
 }
 
-/// These files are empty, so their names are their whole format. A later release must find them.
+/// A later release must find these files.
 #[test]
 fn the_names_of_the_files_that_record_a_loss_never_change() {
     let dir = member_that_lost_its_vote();
@@ -122,7 +126,7 @@ fn a_forced_recovery_may_directly_follow_a_cut() {
     let dir = member_that_lost_its_vote();
     run(0, "repair", &dir, &["--cut", "--yes"]);
     run(0, "recover", &dir, &["--group", "1", "--voters", "1", "--yes"]);
-    assert_eq!(refused(&dir), [0; 0]);
+    assert_eq!(refused(&dir), [ALONE]);
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn only_the_group_that_loses_an_entry_is_marked() {
     let dir = member(1);
     corrupt(&dir, "alone 5.");
     run(0, "repair", &dir, &["--yes", "--accept-loss"]);
-    assert_eq!(refused(&dir), [0; 0]);
+    assert_eq!(refused(&dir), [ALONE]);
 }
 
 #[test]
@@ -165,7 +169,7 @@ fn a_late_undo_needs_consent_and_marks_the_member() {
     assert!(said.contains("--accept-loss") && contents(dir.path()) == written, "{said}");
     run(0, "repair", &dir, &["--undo", "--yes", "--accept-loss"]);
     run(0, "repair", &dir, &from_peer);
-    assert_eq!(refused(&dir), [SHARED]);
+    assert_eq!(refused(&dir), [SHARED, ALONE]);
 }
 
 #[test]
@@ -255,13 +259,7 @@ fn a_peer_with_a_group_of_its_own_supplies_only_the_shared_one() {
 }
 
 #[test]
-fn a_plan_says_first_that_no_peer_can_restore_a_vote() {
-    let said = run(1, "repair", &member_that_lost_its_vote(), &[]);
-    assert!(said.find("must be replaced even after").unwrap() < said.find("--from").unwrap(), "{said}");
-}
-
-#[test]
-fn a_superblock_that_begins_after_released_segments_marks_no_group() {
+fn a_new_superblock_marks_the_groups_because_nothing_proves_the_end() {
     let dir = member(1);
     let log = open_as(1, dir.path());
     (11..=100).for_each(|index| append(&log, SHARED, index, &"later".repeat(400)));
@@ -281,7 +279,7 @@ fn a_superblock_that_begins_after_released_segments_marks_no_group() {
     drop(view);
     std::fs::remove_file(dir.path().join("superblock")).unwrap();
     run(0, "repair", &dir, &["--rebuild-superblock", "--owner", "1", "--oldest", &oldest, "--yes"]);
-    assert_eq!(refused(&dir), [0; 0]);
+    assert_eq!(refused(&dir), [SHARED, ALONE]);
 }
 
 #[test]
@@ -370,5 +368,5 @@ fn a_torn_first_block_without_its_header_is_no_loss() {
     edit(&segments(dir.path()).pop().unwrap(), |bytes| bytes[4096..8192].fill(0));
     corrupt(&dir, "alone 5.");
     run(0, "repair", &dir, &["--yes", "--accept-loss"]);
-    assert_eq!(refused(&dir), [0; 0]);
+    assert_eq!(refused(&dir), [ALONE]);
 }

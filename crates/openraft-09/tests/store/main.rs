@@ -17,7 +17,6 @@ mod dropped;
 #[path = "../../../openraft/tests/store/first_start.rs"]
 mod first_start;
 mod guide;
-mod isolated;
 #[path = "../../../openraft/tests/store/migrate.rs"]
 mod migrate;
 mod peers;

@@ -14,7 +14,6 @@ mod dropped;
 mod encodings;
 mod first_start;
 mod golden_files;
-mod isolated;
 mod migrate;
 mod peers;
 mod restored_leader;

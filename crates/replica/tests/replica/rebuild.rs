@@ -389,6 +389,9 @@ fn set_aside_log(disk: &SimDisk, id: u64) -> SimDisk {
 
 async fn put_back(cluster: &mut Cluster, id: u64) {
     let log = set_aside_log(&cluster.kill(id, CrashStyle::KeepAll), id);
+    // The operator accepts that nothing proves the end of a log with a new superblock.
+    assert!(seawall::LostData::awaits_host(&log).unwrap());
+    seawall::LostData::clear(&log, seawall::Lsn::ZERO).unwrap();
     start(cluster, id, log, HostOptions::new()).await.unwrap();
 }
 
@@ -554,9 +557,9 @@ async fn a_truncated_member_is_registered_anew_by_the_others() {
     let (name, sector) = in_segments.rfind(|sector| is_cut(sector)).unwrap();
     overwrite_sector(&disk, name, *sector);
     repair(&disk, Choice::Cut);
-    assert!(disk.contents("replica/truncated").is_some());
+    assert!(disk.contents("lost-data").is_some());
     start(&mut cluster, 3, disk.clone(), HostOptions::new()).await.unwrap();
-    assert!(disk.contents("replica/truncated").is_none());
+    assert!(disk.contents("lost-data").is_none());
     assert_is_whole(&mut cluster).await;
 }
 

@@ -13,7 +13,6 @@ use super::guards::is_only_voter;
 use super::input::snapshot_request::SnapshotRequest;
 use super::snapshots::outgoing::Outgoing;
 use super::writer::ReadyWriter;
-use crate::raft::store::dropped_groups::unmark_new_member;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::store::storage::Face;
 use crate::raft::{Error, GroupStorage, Result, SafeStorage, SnapshotPolicy, StartProblem};
@@ -176,7 +175,6 @@ pub(in crate::raft) fn claim(config: &Config, storage: &GroupStorage) -> Result<
     config.validate().map_err(|e| invalid_config(group, &e))?;
     let drive = storage.shared().drive(group).ok_or(refuse(StartProblem::AlreadyDriven))?;
     storage.bind_member(config.id)?;
-    unmark_new_member(storage, config.id)?;
     Ok(drive)
 }
 
