@@ -20,7 +20,7 @@ use openraft::impls::leader_id_adv::LeaderId;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::type_config::alias::EntryOf;
 use openraft::{Config, LogId, SnapshotPolicy, Vote};
-use seawall_openraft::{GroupStore, Log};
+use seawall_openraft::{GroupStore, Log, LogOptions};
 use seawall_test_support::counting_allocator;
 
 use support::network::{Member, Network};

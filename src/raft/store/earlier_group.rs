@@ -40,7 +40,6 @@ pub(super) fn initial_state(
 impl GroupStorage {
     /// The highest term of an earlier group with this id in this log, or 0. This member may have
     /// voted in any term up to it, and a late message of such a term proves no loss.
-    #[allow(dead_code)] // for the drivers
     pub(in crate::raft) fn earlier_term(&self) -> u64 {
         // The group could not have been created on an unreadable tombstone.
         self.shared().log().tombstone(self.id()).map_or(0, |earlier| earlier.term)

@@ -11,6 +11,7 @@ use super::codec::state_fields;
 use super::earlier_group::initial_state;
 use super::in_progress_file;
 use super::legacy_claims::mark_claimed_groups;
+use super::member_id::stored_member;
 use super::options::RaftOptions;
 use super::raft_engine_files::holds_only_raft_engine;
 use super::raft_shared::{RaftShared, references};
@@ -368,11 +369,13 @@ impl RaftLog {
         let mut declared = Vec::new();
         let mut batch = self.batch();
         for id in self.groups() {
-            let Some(recovered) = self.group(id).map(|group| group.recovered()) else { continue };
+            let Some(group) = self.group(id) else { continue };
+            let recovered = group.recovered();
+            let member = self.node_id().or(stored_member(id, &*group.read()?)?);
             let members = &recovered.conf_state;
             let mut voters = members.voters.iter().chain(&members.voters_outgoing);
             // A group without voters is still joining, so it has peers.
-            if !members.voters.is_empty() && voters.all(|voter| Some(*voter) == self.node_id()) {
+            if !members.voters.is_empty() && voters.all(|voter| Some(*voter) == member) {
                 continue;
             }
             batch.set_forgotten(id, Some(Forgotten::declared(&recovered)))?;
@@ -403,7 +406,9 @@ impl RaftLog {
             fetcher.stop();
         }
         self.shared.snapshot_thread().stop();
-        Ok(self.shared.log().close()?)
+        let keys = self.shared.postponed_keys().submit(self);
+        self.shared.log().close()?;
+        keys
     }
 
     /// Opens an already locked log, without a background purge thread.

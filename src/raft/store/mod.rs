@@ -12,8 +12,9 @@
 //! | `earlier_group`, `legacy_claims` | how a group starts if its id was used before; the marks of an earlier release |
 //! | `batch`, `validate_batch`, `submit_async` | `WriteBatch`, its validation, and async submission |
 //! | `member_id` | the member that each group belongs to |
-//! | `keys` | reading the application's keys |
+//! | `keys`, `waiting_keys` | reading the application's keys; those that wait for a driver's next write |
 //! | `storage`, `safe_storage` | `GroupStorage`, and a wrapper that keeps raft from panicking |
+//! | `intact_reads` | reads that stop at a corrupt entry, for a member that repairs itself |
 //! | `written_entries` | the entries that a driver keeps in memory until it applies them |
 //! | `reconcile_state_machine`, `async_fetch` | reconciling log and state machine at start; async entry reads |
 //! | `snapshot_sink`, `checkpoint` | saving a snapshot, alone or with its compaction |

@@ -48,8 +48,6 @@ struct Files {
     postponed_keys: PostponedKeys,
     deferred_member_ids: DeferredMemberIds,
     providers: Providers,
-    /// The snapshots that a migration has copied since the log was opened, by group.
-    migrated: Mutex<HashMap<u64, SnapshotRef>>,
 }
 
 /// The snapshot that a new file may replace.
@@ -153,7 +151,6 @@ impl RaftShared {
             postponed_keys: PostponedKeys::default(),
             deferred_member_ids: DeferredMemberIds::default(),
             providers: options.providers(),
-            migrated: Mutex::default(),
         };
         let snapshot_thread = Arc::new(SnapshotThread::new(log.wal().opener().clone()));
         Ok(RaftShared { fetcher, snapshot_thread, log, files: Arc::new(files) })

@@ -59,14 +59,18 @@ enum Slot {
 /// A driver's handle on its job.
 pub(in crate::raft) struct PendingFile {
     slot: Arc<Mutex<Slot>>,
+    waker: SharedWaker,
     opener: Opener,
 }
 
 struct Queued {
     slot: Arc<Mutex<Slot>>,
     bytes: usize,
-    waker: Option<Waker>,
+    waker: SharedWaker,
 }
+
+/// It has its own lock, because the driver may replace it while the thread works on the job.
+type SharedWaker = Arc<Mutex<Option<Waker>>>;
 
 #[derive(Debug)]
 pub(crate) struct SnapshotThread {
@@ -108,15 +112,20 @@ impl SnapshotThread {
         };
         let has_threads = storage.shared().has_threads();
         let slot = Arc::new(Mutex::new(Slot::Queued(job)));
+        let waker = Arc::new(Mutex::new(waker));
         let queue = self.worker.shared();
         queue.bytes.fetch_add(bytes, Ordering::Relaxed);
-        queue.state.lock().jobs.push_back(Queued { slot: Arc::clone(&slot), bytes, waker });
+        queue.state.lock().jobs.push_back(Queued {
+            slot: Arc::clone(&slot),
+            bytes,
+            waker: Arc::clone(&waker),
+        });
         if has_threads && self.is_running() {
             queue.wake.notify_one();
         } else if has_threads {
             self.run_here();
         }
-        PendingFile { slot, opener: self.opener.clone() }
+        PendingFile { slot, waker, opener: self.opener.clone() }
     }
 
     /// Whether the thread is running. Starts it on the first call.
@@ -183,6 +192,7 @@ impl JobQueue {
         complete(jobs.iter().map(|job| job.slot.lock()).collect());
         for Queued { bytes, waker, .. } in jobs {
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            let waker = waker.lock().take();
             if let Some(waker) = waker {
                 waker.wake();
             }
@@ -229,6 +239,10 @@ fn complete(mut slots: Vec<MutexGuard<'_, Slot>>) {
 }
 
 impl PendingFile {
+    pub(in crate::raft) fn set_waker(&self, waker: &Waker) {
+        *self.waker.lock() = Some(waker.clone());
+    }
+
     /// Takes the job's outcome. It has none if the thread has panicked.
     pub(in crate::raft) fn take_outcome(&self) -> Poll<Option<Outcome>> {
         let Some(mut slot) = self.slot.try_lock() else { return Poll::Pending };

@@ -1,7 +1,8 @@
 //! The application's keys that wait for a `ReadyLoop`'s next write.
 //!
 //! **Invariant.** Once the application has taken the loop's work, its keys are in the log, or else
-//! [`RaftLog::sync`] writes them. A loop that must not block cannot write under backpressure.
+//! [`RaftLog::sync`], [`RaftLog::close`] or the loop's drop writes them. A loop that must not block
+//! cannot write under backpressure.
 
 use std::sync::{Arc, Weak};
 
@@ -42,7 +43,11 @@ pub(in crate::raft) struct WaitingKeys {
 
 /// The keys that the loops of a log could not write for lack of buffer space.
 #[derive(Debug, Default)]
-pub(super) struct PostponedKeys(Mutex<Vec<Weak<Writes>>>);
+pub(super) struct PostponedKeys {
+    of_loops: Mutex<Vec<Weak<Writes>>>,
+    /// Why a dropped loop could not write its keys, which the next sync must report.
+    failure: Mutex<Option<Error>>,
+}
 
 impl WaitingKeys {
     /// Adds a write, unless the log would refuse it.
@@ -95,27 +100,46 @@ impl WaitingKeys {
         if let Some(writes) = &self.writes
             && Arc::weak_count(writes) == 0
         {
-            let mut postponed = storage.shared().postponed_keys().0.lock();
+            let mut postponed = storage.shared().postponed_keys().of_loops.lock();
             postponed.retain(|earlier| earlier.strong_count() > 0);
             postponed.push(Arc::downgrade(writes));
+        }
+    }
+
+    /// Writes the postponed keys of a loop that is dropped, before any later write of the group.
+    pub(in crate::raft) fn write_postponed(&self, storage: &GroupStorage) {
+        let Some(writes) = self.writes.as_ref().filter(|writes| Arc::weak_count(writes) > 0) else { return };
+        // A batch finds its group by id, which may belong to a new group by now.
+        if storage.shared().is_here()
+            && storage.bounds().is_some()
+            && let Err(e) = submit(writes, &storage.log())
+        {
+            *storage.shared().postponed_keys().failure.lock() = Some(e);
         }
     }
 }
 
 impl PostponedKeys {
     pub(super) fn submit(&self, log: &RaftLog) -> Result<()> {
-        let postponed: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
-        for writes in postponed {
-            let mut writes = writes.lock();
-            let mut batch = log.batch();
-            let staged = writes.iter().try_for_each(|write| write.stage(&mut batch));
-            match staged.and_then(|()| log.submit_with(batch, Flush::WithNext)) {
-                Ok(_) => writes.clear(),
-                // The keys' own loop fails with that error.
-                Err(Error::NoSuchGroup { .. }) => {}
-                Err(e) => return Err(e),
-            }
+        let postponed: Vec<_> = self.of_loops.lock().iter().filter_map(Weak::upgrade).collect();
+        if !postponed.is_empty() {
+            // This makes buffer space. Waiting for it with the keys' lock would block their loop.
+            log.wal().sync()?;
         }
-        Ok(())
+        postponed.iter().try_for_each(|writes| submit(writes, log))?;
+        self.failure.lock().take().map_or(Ok(()), Err)
     }
+}
+
+fn submit(writes: &Writes, log: &RaftLog) -> Result<()> {
+    let mut writes = writes.lock();
+    let mut batch = log.batch();
+    let staged = writes.iter().try_for_each(|write| write.stage(&mut batch));
+    match staged.and_then(|()| log.submit_with(batch, Flush::WithNext)) {
+        Ok(_) => writes.clear(),
+        // The keys' own loop fails with that error.
+        Err(Error::NoSuchGroup { .. }) => {}
+        Err(e) => return Err(e),
+    }
+    Ok(())
 }

@@ -58,7 +58,7 @@ fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure>
     drop(view);
     let unmarked;
     if kind == Kind::Raft {
-        let log = RaftOptions::new().wal(options).allow_other_records(true).open(dir)?;
+        let log = RaftOptions::new().wal(options).open(dir)?;
         let disk = log.wal().disk();
         if LostData::awaits_host(&**disk)? {
             LostData::clear(&**disk, log.wal().durable_lsn())?;
@@ -69,7 +69,7 @@ fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure>
         log.close()?;
     } else {
         // Even a log without a group may have tombstones, or the ids of discarded groups.
-        let log = GroupOptions::new().wal(options).allow_other_records(kind == Kind::Groups).open(dir)?;
+        let log = GroupOptions::new().wal(options).open(dir)?;
         log.mark_after_loss()?;
         unmarked = log.unmark(chosen)?;
         log.close()?;

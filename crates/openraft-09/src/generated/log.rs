@@ -87,7 +87,14 @@ impl Log {
         }
         let groups = opened?;
         groups.mark_after_loss()?;
-        Ok(Log { groups, threads, leased: Leased::default(), snapshots: Arc::default(), stores, is_first_start })
+        Ok(Log {
+            groups,
+            threads,
+            leased: Leased::default(),
+            snapshots: Arc::default(),
+            stores,
+            is_first_start,
+        })
     }
 
     /// Opens the existing log in this directory with the default options. It blocks; a task uses

@@ -179,9 +179,19 @@ impl Node {
             self.healing.tick(member, self.incoming.progress()).and_then(|()| watch_members(member));
         watched.map_err(|e| self.fail(e.into()))?;
         self.member.core.skip_ticks(&self.member.raw);
+        let raft = self.member.raft();
         if self.member.is_leader() || self.check_may_campaign().is_ok() {
-            self.member.raw.tick();
-        } else if self.healing.abstains(&self.member) || self.is_barred || self.is_behind_its_snapshot() {
+            if self.member.is_leader() || raft.election_elapsed + 1 < raft.randomized_election_timeout() {
+                self.member.raw.tick();
+            } else {
+                let outcome = self.member.core.elect(&mut self.member.raw, ::raft::RawNode::tick);
+                self.finish_call(outcome)?;
+            }
+        } else if self.member.core.forgotten().is_some()
+            || self.healing.abstains(&self.member)
+            || self.is_barred
+            || self.is_behind_its_snapshot()
+        {
             // It must forget a silent leader, or it would ignore the vote requests of others.
             self.member.raw.raft.election_elapsed += 1;
             if self.member.raft().pass_election_timeout() {

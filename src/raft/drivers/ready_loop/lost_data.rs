@@ -40,7 +40,8 @@
 //!   that term. (A `MsgAppendResponse` with index 0 proves nothing, because it is also the reply to
 //!   a stale leader.)
 //!
-//! A lagging leader, a mismatched append, or a higher term alone proves nothing.
+//! A lagging leader, a mismatched append, or a higher term alone proves nothing. Nor does a message
+//! in a term of an earlier group with this id, which may have been sent to that group.
 //!
 //! # The index to recover
 //!
@@ -123,13 +124,17 @@ pub(super) fn is_about_votes(m: &Message) -> bool {
 }
 
 /// This member's mark.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct DataLoss {
     known: Option<Forgotten>,
     /// Whether the mark has changed since it was last written to the log.
     is_unstored: bool,
     /// The highest append seen.
     began: AppendStart,
+    /// The ticks since a marked member last heard from its leader.
+    silence: u64,
+    /// See `GroupStorage::earlier_term`.
+    earlier_term: u64,
 }
 
 /// An append's term and previous index. The order of the fields makes the term compare first.
@@ -141,7 +146,8 @@ struct AppendStart {
 
 impl DataLoss {
     pub(super) fn of(storage: &GroupStorage) -> Self {
-        DataLoss { known: storage.recovered().forgotten, is_unstored: false, began: AppendStart::default() }
+        let earlier_term = storage.earlier_term();
+        DataLoss { known: storage.recovered().forgotten, earlier_term, ..DataLoss::default() }
     }
 
     pub(super) fn known(&self) -> Option<Forgotten> {
@@ -203,8 +209,36 @@ impl DataLoss {
         }
     }
 
-    /// Clears the mark once the member has caught up.
-    pub(super) fn clear_if_recovered(&mut self, raft: &Raft<SafeStorage>) {
+    /// Whether the message with this proof must be dropped, because it may be for an earlier group.
+    pub(super) fn is_of_earlier_group(&self, proof: Proof) -> bool {
+        !self.is_marked() && proof.term <= self.earlier_term
+    }
+
+    /// Withdraws a vote in a term in which this member may have voted in an earlier group, and
+    /// moves above those terms. It precedes each Ready, so it sees direct calls of raft too.
+    #[inline]
+    pub(super) fn withdraw_second_vote(&self, raft: &mut Raft<SafeStorage>) {
+        if self.earlier_term == 0 {
+            return;
+        }
+        let count = raft.msgs.len();
+        raft.msgs.retain(|m| {
+            let is_vote =
+                matches!(m.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestVoteResponse);
+            !is_vote || m.reject || m.term > self.earlier_term
+        });
+        if raft.msgs.len() < count && raft.term <= self.earlier_term {
+            raft.become_follower(self.earlier_term.saturating_add(1), INVALID_ID);
+        }
+    }
+
+    /// Lets some ticks pass, perhaps none, and clears the mark once the member has caught up.
+    pub(super) fn review(&mut self, raft: &mut Raft<SafeStorage>, ticks: u64) {
+        // Raft would forget a silent leader only by a campaign.
+        self.silence = self.silence.saturating_add(ticks);
+        if self.silence >= raft.election_timeout() as u64 {
+            raft.leader_id = INVALID_ID;
+        }
         let Some(Forgotten { index, term, is_final: true }) = self.known else { return };
         let log = &raft.raft_log;
         let has = log.committed.min(log.persisted);
@@ -218,6 +252,7 @@ impl DataLoss {
 
 /// Passes to raft the part of a message that a marked member may act on. `proof` is the message's.
 pub(super) fn step_marked(
+    lost: &mut DataLoss,
     raft: &mut Raft<SafeStorage>,
     mut m: Message,
     proof: Option<Proof>,
@@ -258,6 +293,7 @@ pub(super) fn step_marked(
     let previous_index = m.entries.first().map(|_| m.index);
     let outcome = raft.step(m);
     if raft.leader_id == from && raft.term == term {
+        lost.silence = 0;
         help_leader_probe(raft, previous_index, proof);
     }
     outcome

@@ -20,6 +20,7 @@ use ::raft::RawNode;
 use super::writer::{Pace, Progress, batching};
 use super::{ReadyLoop, Work};
 use crate::Flush;
+use crate::raft::store::safe_storage::CommittedReads;
 use crate::raft::store::snapshot_thread::{Job, Outcome, PendingFile};
 use crate::raft::{Error, Result, SafeStorage};
 
@@ -196,7 +197,9 @@ fn submit<H: GroupHandler>(active: &mut [Active<impl DerefMut<Target = H::Member
         }
         // A Ready is large, so growing the list step by step would copy a lot.
         writes.reserve(count - position);
-        if ready_loop.writer.take(raw, Pace::DoNotWait, &mut ahead, &mut writes) == Progress::Made {
+        if ready_loop.writer.take(raw, Pace::DoNotWait, CommittedReads::FromMemory, &mut ahead, &mut writes)
+            == Progress::Made
+        {
             *state = State::Changed;
         }
     }

@@ -154,7 +154,7 @@ impl ReadyLoop {
         }
         poll_fn(|cx| {
             self.writer.storage().shared().check_opener()?;
-            self.writer.persists.set_waker(cx.waker());
+            self.wake_on_writes(cx.waker());
             match self.try_next(raw) {
                 Ok(None) if !self.is_idle(raw) => {
                     // A read that has just finished wakes only the waker of `set_waker`.
@@ -191,9 +191,14 @@ impl ReadyLoop {
     /// slow read cannot delay the ticks of other groups.
     pub fn set_waker(&mut self, raw: &mut RawNode<SafeStorage>, waker: &Waker) {
         if self.writer.storage().shared().is_here() {
-            self.writer.persists.set_waker(waker);
+            self.wake_on_writes(waker);
             raw.mut_store().fetch_in_background(waker);
         }
+    }
+
+    fn wake_on_writes(&mut self, waker: &Waker) {
+        self.writer.persists.set_waker(waker);
+        self.saving.iter().chain(&self.writer.incoming.receiving).for_each(|file| file.set_waker(waker));
     }
 
     /// Completes the writes that are durable. Returns whether there is more to write.
@@ -304,7 +309,7 @@ impl ReadyLoop {
         let ticks = self.clock.take_ticks(&raw.raft);
         if self.writer.lost.is_marked() {
             self.abstain(raw);
-            self.writer.lost.clear_if_recovered(&raw.raft);
+            self.writer.lost.review(&mut raw.raft, ticks);
         }
         if self.writer.members.removal.unconfirmed().is_some() {
             self.writer.review_removal(raw, ticks);

@@ -142,19 +142,29 @@ impl ReadyLoop {
         }
         self.check_may_campaign(raw, raw.raft.id)?;
         self.writer.guard(raw).check_is_voter()?;
-        // Raft would read all unapplied entries at once, in order to look for a change.
+        let outcome = self.elect(raw, RawNode::campaign)?;
+        self.check_outcome(raw, outcome)
+    }
+
+    /// Makes a call of raft that may begin an election. Raft would read all unapplied entries at
+    /// once, in order to look for a change of the members.
+    #[cold]
+    pub(in crate::raft) fn elect<T>(
+        &mut self,
+        raw: &mut RawNode<SafeStorage>,
+        call: impl FnOnce(&mut RawNode<SafeStorage>) -> T,
+    ) -> Result<T, Refusal> {
         let log = &raw.raft.raft_log;
         let applied = log.applied;
         let searched = log.committed.min(log.unstable.offset - 1).max(applied);
-        if !raw.store().changes_among(applied + 1..searched + 1).map_err(|e| self.stop(e))?.is_empty() {
-            return Ok(());
+        if raw.store().changes_among(applied + 1..searched + 1).map_err(|e| self.stop(e))?.is_empty() {
+            raw.raft.raft_log.applied = searched;
         }
         self.clock.count(&raw.raft);
-        raw.raft.raft_log.applied = searched;
-        let outcome = raw.campaign();
+        let outcome = call(raw);
         raw.raft.raft_log.applied = applied;
         self.clock.skip(&raw.raft);
-        self.check_outcome(raw, outcome)
+        Ok(outcome)
     }
 
     fn check_may_campaign(&self, raw: &RawNode<SafeStorage>, asked_by: u64) -> Result<(), Refusal> {
@@ -228,7 +238,11 @@ impl ReadyLoop {
             }
             MessageType::MsgAppendResponse if self.outgoing.has_transfers() => note_delivery(raw, &message),
             MessageType::MsgHeartbeat => self.writer.members.removal.note_leader(&message),
-            MessageType::MsgTimeoutNow => self.check_may_campaign(raw, message.from)?,
+            MessageType::MsgTimeoutNow => {
+                self.check_may_campaign(raw, message.from)?;
+                let outcome = self.elect(raw, |raw| raw.raft.step(message))?;
+                return self.check_outcome(raw, outcome).map(|()| None);
+            }
             MessageType::MsgRequestPreVote | MessageType::MsgSnapshot
                 if self.writer.guard(raw).must_ignore(&message) =>
             {
@@ -239,6 +253,9 @@ impl ReadyLoop {
         }
         self.clock.count(&raw.raft);
         let proof = find_proof(&raw.raft, &message);
+        if proof.is_some_and(|proof| self.writer.lost.is_of_earlier_group(proof)) {
+            return Ok(None);
+        }
         let outcome = if proof.is_none() && !self.writer.lost.is_marked() {
             // `RawNode::step` would only repeat the checks for a local type and an unknown peer.
             raw.raft.step(message)
@@ -265,7 +282,7 @@ impl ReadyLoop {
             let term = raw.raft.term;
             self.writer.retain_messages(raw, |message| message.term == 0 || message.term >= term);
         }
-        step_marked(&mut raw.raft, message, proof)
+        step_marked(&mut self.writer.lost, &mut raw.raft, message, proof)
     }
 
     /// Takes a marked member out of any election, including one that the application's own calls of

@@ -5,7 +5,7 @@
 //! the members between them cannot be computed again. So while more than one change follows the
 //! last checkpoint, the group has a [reserved key](crate::raft::store::keys::MEMBER_HISTORY) with
 //! all configurations since that checkpoint. It is written in the batch of the newest one. A member
-//! whose [`removal`] is not confirmed has that key too, so that a restart does not forget it.
+//! that was removed has that key too, so that a restart does not forget its [`removal`].
 //!
 //! ```text
 //! version u8 = 1 | for each configuration, oldest first: index varint, length varint, ConfState
@@ -245,7 +245,10 @@ impl Members {
         let Some((index, members)) = self.configurations.unstored() else { return Ok(()) };
         let group = storage.id();
         batch.set_conf_state(group, index, members)?;
-        if self.previous_change > checkpoint || self.removal.unconfirmed().is_some() {
+        if self.previous_change > checkpoint
+            || self.removal.unconfirmed().is_some()
+            || self.removal.is_confirmed()
+        {
             // A refusal would stop the group at this change for good.
             batch.allow_exceeding_key_limit();
             batch.put(group, MEMBER_HISTORY, &self.encode())

@@ -18,7 +18,7 @@
 //! voter that has missed its removal, and [`Removal::review`] does for one that knows.
 
 use ::raft::eraftpb::{ConfState, Message, MessageType};
-use ::raft::{GetEntriesContext, Raft, StateRole};
+use ::raft::{GetEntriesContext, INVALID_ID, Raft, StateRole};
 
 use crate::raft::SafeStorage;
 use crate::raft::drivers::ready_loop::guards::message_to;
@@ -93,6 +93,12 @@ impl Removal {
 
     /// Lets some ticks pass, perhaps none. Asks the voters once for each election timeout.
     pub(in crate::raft) fn review(&mut self, raft: &mut Raft<SafeStorage>, ticks: u64) {
+        // After a direct call of `RawNode::step`: only this term's leader can commit its entries.
+        let (commit, term) = raft.raft_log.commit_info();
+        if raft.leader_id != INVALID_ID && term == raft.term && commit > self.commit {
+            self.leader = raft.leader_id;
+            self.commit = commit;
+        }
         self.confirm();
         let State::Unconfirmed(removal) = &mut self.state else { return };
         removal.ticks_until_request = removal.ticks_until_request.saturating_sub(ticks);

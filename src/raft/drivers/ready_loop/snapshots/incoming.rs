@@ -27,7 +27,7 @@ pub(in crate::raft) struct Admitted {
 pub(in crate::raft) struct Incoming {
     admitted: Option<Box<Admitted>>,
     /// The job that writes the file of raft's pending snapshot.
-    receiving: Option<PendingFile>,
+    pub(in crate::raft) receiving: Option<PendingFile>,
 }
 
 /// Whether a snapshot's message has come without its data. Installing it would replace the state

@@ -10,9 +10,8 @@
 //! * A ConfState, or a change of the member's mark, is submitted before the next Ready. A
 //!   `ReadyLoop` also submits the ConfState before it hands out the change's entry, so it precedes
 //!   in the log whatever the application writes about that entry.
-//! * A Ready that is written has only the committed entries that are still in memory. The others
-//!   are read when all earlier work is handed out, so a replay holds one piece of work at a time,
-//!   however many groups share a batch.
+//! * Committed entries are read from the log only when all earlier work is handed out, and never
+//!   for a shared batch. So a replay holds one piece of work at a time, for any number of groups.
 //! * A leader reveals that a change of the members is committed only once its commit index is
 //!   durable. A removed member may be deleted as soon as anyone knows, and a leader that had
 //!   forgotten the commit would wait for that member's vote forever.
@@ -107,6 +106,12 @@ pub(in crate::raft) struct ReadyWriter {
     pub(super) install: Install,
 }
 
+impl Drop for ReadyWriter {
+    fn drop(&mut self) {
+        self.keys.write_postponed(&self.storage);
+    }
+}
+
 /// Starting, and the loop's state.
 impl ReadyWriter {
     /// A writer for a state machine that is at `applied`. `changes` are the configuration changes
@@ -185,13 +190,13 @@ impl ReadyWriter {
     /// Fails if something else has compacted entries that are still to be handed out. Raft would
     /// skip them.
     pub(super) fn check_not_compacted(&self) -> Result<()> {
-        let index = self.readys.handed_over() + 1;
-        match self.storage.bounds() {
-            Some(bounds) if bounds.first_index > index => {
-                Err(Error::BelowFirst { group: self.storage.id(), index, first: bounds.first_index })
-            }
-            _ => Ok(()),
-        }
+        let Some(first) = self.compacted_to() else { return Ok(()) };
+        Err(Error::BelowFirst { group: self.storage.id(), index: self.readys.handed_over() + 1, first })
+    }
+
+    #[inline]
+    fn compacted_to(&self) -> Option<u64> {
+        Some(self.storage.bounds()?.first_index).filter(|first| *first > self.readys.handed_over() + 1)
     }
 
     #[inline]
@@ -310,7 +315,7 @@ impl ReadyWriter {
     /// Like [`ReadyWriter::take`], but submits the write in a batch of its own.
     pub(super) fn write_alone(&mut self, raw: &mut Raw, pace: Pace) -> Progress {
         let mut writes = Vec::with_capacity(1);
-        let progress = self.take(raw, pace, &mut 0, &mut writes);
+        let progress = self.take(raw, pace, CommittedReads::FromLog, &mut 0, &mut writes);
         batching::submit_all(writes, if pace == Pace::Wait { Flush::ByCaller } else { Flush::Now });
         progress
     }
@@ -321,6 +326,7 @@ impl ReadyWriter {
         &'a mut self,
         raw: &'a mut Raw,
         pace: Pace,
+        reads: CommittedReads,
         ahead: &mut u64,
         writes: &mut Vec<GroupWrite<'a>>,
     ) -> Progress {
@@ -335,7 +341,7 @@ impl ReadyWriter {
             };
             match may_take {
                 Ok(true) if self.claim_buffer_space(raw, on_backpressure, ahead) => {
-                    self.take_ready(raw, on_backpressure, writes);
+                    self.take_ready(raw, on_backpressure, reads, writes);
                     return Progress::Made;
                 }
                 Ok(true) => dedup_heartbeat_responses(&mut raw.raft.msgs),
@@ -433,6 +439,7 @@ impl ReadyWriter {
         &'a mut self,
         raw: &'a mut Raw,
         mut on_backpressure: OnBackpressure,
+        mut reads: CommittedReads,
         writes: &mut Vec<GroupWrite<'a>>,
     ) {
         if let Some(pending) = raw.snap() {
@@ -445,7 +452,12 @@ impl ReadyWriter {
             }
         }
         joining::drop_log_without_members(&mut raw.raft);
-        let reads = if self.takes_committed() { CommittedReads::FromMemory } else { CommittedReads::None };
+        self.lost.withdraw_second_vote(&mut raw.raft);
+        if !self.takes_committed() {
+            reads = CommittedReads::None;
+        } else if self.has_work() || self.compacted_to().is_some() {
+            reads = CommittedReads::FromMemory;
+        }
         let ready = self.readys.take(raw, reads);
         match self.readys.check_taken(&ready).and_then(|()| self.check(raw)) {
             Ok(()) => {
