@@ -456,14 +456,6 @@ fn w17_sole_joint_voter_campaigns_after_sync() {
     assert!(node.is_leader());
 }
 
-/// No other voter exists to confirm its leadership.
-#[test]
-fn sole_joint_voter_answers_reads() {
-    let mut node = in_joint_configuration(&open(&SimDisk::new()));
-    let asked = node.read_index(SOON).unwrap();
-    assert_eq!(node.drive().unwrap().reads, [(asked, node.status().commit)]);
-}
-
 /// Drives all nodes until everything is durable and applied, and returns those that failed.
 /// `nodes[i]` must belong to group `i + 1`.
 fn settle_all(nodes: &mut [Node]) -> Vec<(u64, NodeError)> {

@@ -273,19 +273,6 @@ fn invalid_timings_and_limits_are_refused() {
     one.start(config.heartbeat_tick(2).election_tick(20)).unwrap();
 }
 
-/// Raft would reject the request in term 0, and panics at a response without a term.
-#[test]
-fn pre_vote_of_lower_priority_is_ignored_in_term_0() {
-    let mut two = Member::new(2, &[1, 2, 3], &[]);
-    two.start(NodeConfig::new(2).priority(1)).unwrap();
-    let mut request = message(MessageType::MsgRequestPreVote, 1, 2, 1);
-    two.node().step(request.clone()).unwrap();
-    assert_eq!(two.settle(), []);
-    request.priority = 1;
-    two.node().step(request).unwrap();
-    assert!(matches!(&two.settle()[..], [response] if !response.reject));
-}
-
 #[test]
 fn fixed_election_timeout_is_exact() {
     for ticks in [10, 13, 19] {

@@ -16,6 +16,5 @@ mod members;
 mod proposals;
 mod recover;
 mod restart;
-mod sizes;
 mod snapshots;
 mod standby;

@@ -6,7 +6,7 @@ use raft::eraftpb::{ConfChangeType, Message};
 use seawall::Options;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{Node, NodeConfig, Output, RaftOptions, Role};
-use seawall_test_support::node::{GROUP, SOON, change};
+use seawall_test_support::node::{GROUP, Group, LARGE, Member, SOON, change};
 use seawall_test_support::raft::conf;
 
 fn start(id: u64, disk: &SimDisk) -> Node {
@@ -93,4 +93,34 @@ fn a_checkpoint_at_an_uncommitted_entry_is_refused() {
         "{refused:?}"
     );
     storage.checkpoint(1, &conf(&[1, 2]), b"", 0).unwrap();
+}
+
+#[test]
+fn a_node_that_restarts_before_it_is_deleted_reports_its_removal_again() {
+    let mut group = Group::new(&[1, 2, 3]);
+    group.elect(1);
+    let _proposal = group.node(1).propose_conf_change(change(3, ConfChangeType::RemoveNode), SOON).unwrap();
+    group.run(3);
+    assert!(std::mem::take(&mut group.member(3).removed));
+    group.member(3).restart();
+    group.run(100);
+    assert!(group.member(3).removed);
+}
+
+/// Raft looks through all unapplied entries before an election.
+#[test]
+fn a_node_with_a_large_backlog_takes_over() {
+    let mut group = Group::of([1, 2].map(|id| Member::with_segments(id, &[1, 2], &[], LARGE)));
+    group.elect(1);
+    group.member(2).slow = true;
+    for _ in 0..7 {
+        for _ in 0..10_000 {
+            group.node(1).propose_untracked(vec![1]).unwrap();
+        }
+        group.settle();
+    }
+    group.tick_until_equal();
+    group.node(1).transfer_leader(2).unwrap();
+    group.run(30);
+    assert!(group.node(2).is_leader(), "{}", group.node(2).status());
 }

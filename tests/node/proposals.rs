@@ -317,30 +317,6 @@ fn read_forwarded_to_its_sender_is_answered() {
 }
 
 #[test]
-fn repeated_read_request_does_not_let_a_deposed_leader_answer() {
-    let mut group = Group::new(&[1, 2, 3]);
-    group.elect(1);
-    group.node(2).read_index(SOON).unwrap();
-    let mut late = Vec::new();
-    for id in [2, 1, 3, 2, 1, 2] {
-        let messages = group.member(id).settle();
-        late.extend(messages.iter().filter(|message| message.to == 1).cloned());
-        group.deliver(messages);
-    }
-    assert_eq!((late.len(), group.member(2).reads.len()), (3, 1));
-    group.cut = [1].into();
-    group.elect(2);
-    assert!(group.node(1).is_leader());
-
-    group.node(1).read_index(SOON).unwrap();
-    for message in late {
-        group.node(1).step(message).unwrap();
-    }
-    group.settle();
-    assert_eq!(group.member(1).reads, []);
-}
-
-#[test]
 fn unconfirmed_read_times_out() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);

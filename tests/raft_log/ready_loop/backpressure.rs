@@ -253,9 +253,8 @@ fn the_waker_is_woken_when_new_members_are_durable() {
     }
 }
 
-#[test]
-fn a_sync_makes_a_key_durable_that_has_waited_for_buffer_space() {
-    let disk = SimDisk::new();
+/// A member whose key waits for buffer space, on a disk that is still stalled.
+fn with_postponed_key(disk: &SimDisk) -> (Member, RaftLog, Arc<Gate>) {
     let (hanging, gate) = HangingDisk::new(Arc::new(disk.clone()));
     let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
     let log = RaftOptions::new().first_start(true).wal(wal).open_on(hanging).unwrap();
@@ -264,15 +263,42 @@ fn a_sync_makes_a_key_durable_that_has_waited_for_buffer_space() {
     stall_with_a_full_buffer(&log, &gate);
     member.ready_loop.put(GROUP, b"key", b"first").unwrap();
     member.run_without_waiting();
-    let was_written = log.get(GROUP, b"key").unwrap().is_some();
-    gate.open();
-    assert!(!was_written);
-    log.sync().unwrap();
-    let left = options(false).open_on(Arc::new(disk.crash(CrashStyle::LoseAll))).unwrap();
-    assert_eq!(left.get(GROUP, b"key").unwrap().as_deref(), Some(&b"first"[..]));
+    (member, log, gate)
+}
 
-    member.ready_loop.put(GROUP, b"key", b"second").unwrap();
-    member.run();
-    log.sync().unwrap();
+#[test]
+fn a_sync_makes_a_key_durable_that_has_waited_for_buffer_space() {
+    for ending in ["sync", "close", "drop"] {
+        let disk = SimDisk::new();
+        let (member, log, gate) = with_postponed_key(&disk);
+        let was_written = log.get(GROUP, b"key").unwrap().is_some();
+        gate.open();
+        assert!(!was_written);
+        let _kept = (ending != "drop").then_some(member);
+        if ending == "close" { log.close() } else { log.sync() }.unwrap();
+        let left = options(false).open_on(Arc::new(disk.crash(CrashStyle::LoseAll))).unwrap();
+        assert_eq!(left.get(GROUP, b"key").unwrap().as_deref(), Some(&b"first"[..]), "{ending}");
+    }
+}
+
+#[test]
+fn a_sync_on_another_thread_neither_blocks_the_loop_nor_reorders_its_keys() {
+    let (mut member, log, gate) = with_postponed_key(&SimDisk::new());
+    let (done, is_done) = mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(|| log.sync().unwrap());
+        scope.spawn(|| {
+            for _ in 0..100 {
+                member.run_without_waiting();
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            member.ready_loop.put(GROUP, b"key", b"second").unwrap();
+            done.send(()).unwrap();
+            member.run();
+        });
+        let has_returned = is_done.recv_timeout(DEADLINE).is_ok();
+        gate.open();
+        assert!(has_returned, "`try_next` blocks");
+    });
     assert_eq!(log.get(GROUP, b"key").unwrap().as_deref(), Some(&b"second"[..]));
 }

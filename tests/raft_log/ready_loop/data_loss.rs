@@ -320,3 +320,12 @@ fn a_leader_that_the_member_does_not_know_also_proves_lost_data() {
         assert_eq!(is_refused, voters == [2]);
     }
 }
+
+#[test]
+fn a_marked_member_forgets_a_silent_leader() {
+    let mut members = after_a_wipe(&SimDisk::new());
+    members[1].step(heartbeat(1, 2, 1)).unwrap_err();
+    assert_eq!(members[1].raw.raft.leader_id, 1);
+    pass(&mut members[1..2], TIMEOUT);
+    assert_eq!((members[1].raw.raft.leader_id, members[1].raw.raft.term), (raft::INVALID_ID, 1));
+}

@@ -220,3 +220,22 @@ fn a_ready_without_a_write_waits_for_the_sync_before_it() {
     member.run();
     assert_eq!((early, member.outbox.len()), (0, 2));
 }
+
+/// The entry is too large to stay in memory, and raft has a Ready at each call.
+#[test]
+fn a_large_entry_is_applied_although_input_arrives_between_any_two_calls() {
+    let wal = seawall::Options::new().segment_size(8 << 20).threads(false);
+    let log = options(false).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
+    let mut leader = Member::on(1, &log, &super::member::voter_and_learner());
+    leader.lead();
+    leader.propose(b"", &vec![b'a'; 3 << 20]).unwrap();
+    for _ in 0..50 {
+        // This makes a message for the learner.
+        leader.raw.ping();
+        if let Some(work) = leader.ready_loop.try_next(&mut leader.raw).unwrap() {
+            leader.handle(work);
+        }
+        log.sync().unwrap();
+    }
+    assert_eq!(leader.state, b"a");
+}

@@ -11,7 +11,7 @@ use seawall_test_support::golden;
 use seawall_test_support::node::change;
 use seawall_test_support::raft::conf;
 
-use super::member::{Member, settle};
+use super::member::{Member, exchange, settle};
 use super::{GROUP, options};
 
 /// Takes all work, without a checkpoint.
@@ -230,4 +230,14 @@ fn a_member_learns_of_its_removal_only_when_the_survivor_can_do_without_it() {
         pass(&mut [&mut survivor], 100);
         assert_eq!(survivor.raw.raft.state, StateRole::Leader);
     }
+}
+
+#[test]
+fn a_member_whose_owner_steps_raft_directly_learns_of_its_removal() {
+    let [mut leader, mut removed] = [1, 2].map(|id| Member::new(id, &conf(&[1, 2])));
+    leader.lead();
+    exchange(&mut leader, &mut removed, 1);
+    leader.propose_change(RemoveNode, 2);
+    exchange(&mut leader, &mut removed, 1);
+    assert_eq!(removed.ready_loop.applied(), 2);
 }

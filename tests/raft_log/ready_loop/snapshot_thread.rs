@@ -2,7 +2,7 @@
 //!
 //! The groups of one log follow scripted leaders, and ask for a checkpoint after almost every
 //! append. Meanwhile the disk stalls, fills up and loses power, leaders send newer snapshots, and
-//! the application drops loops, removes groups and closes the log.
+//! the application puts keys, drops loops, removes groups and closes the log.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk};
 use seawall_test_support::raft::{conf, snapshot};
 use seawall_test_support::search::{seeds, sized};
 
-use super::member::{Member, append_after, from_leader};
+use super::member::{Member, Wakes, append_after, from_leader};
 
 const GROUPS: u64 = 6;
 const STEPS: u64 = 150;
@@ -106,6 +106,7 @@ impl Episode {
                 self.disk.set_space(Some(0));
             }
             15..18 => self.check_power_failure(),
+            18..21 if !self.was_full => self.put_key(position),
             _ => (0..=position).for_each(|position| self.append(position)),
         }
         self.run();
@@ -137,6 +138,17 @@ impl Episode {
         let mut message = from_leader(MessageType::MsgSnapshot);
         message.set_snapshot(sent);
         self.members[position].step(message).unwrap();
+    }
+
+    /// The key is durable after a sync, whatever the group's file waits for.
+    fn put_key(&mut self, position: usize) {
+        let group = position as u64 + 1;
+        let value = self.rng.draw().to_le_bytes();
+        self.members[position].ready_loop.put(group, b"key", &value).unwrap();
+        self.run();
+        self.log.sync().unwrap();
+        let left = open(Arc::new(self.disk.crash(CrashStyle::LoseAll)), false);
+        assert_eq!(left.get(group, b"key").unwrap().as_deref(), Some(&value[..]));
     }
 
     /// Dropping a loop waits for its file, so each of these calls ends a stall first.
@@ -245,5 +257,25 @@ fn background_snapshots_survive_faults() {
             episode.step();
         }
         episode.finish();
+    }
+}
+
+#[test]
+fn the_newest_waker_is_woken_when_a_file_is_written() {
+    let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
+    let mut member = Member::on(2, &open(disk, true), &conf(&[1, 2]));
+    gate.close("create", ".snap");
+    let mut message = from_leader(MessageType::MsgSnapshot);
+    message.set_snapshot(snapshot(9, 1, &[1, 2]));
+    member.step(message).unwrap();
+    let wakes = Arc::new(Wakes::default());
+    for waker in [Arc::default(), Arc::clone(&wakes)] {
+        member.ready_loop.set_waker(&mut member.raw, &waker.into());
+        member.run_without_waiting();
+    }
+    gate.open();
+    while member.ready_loop.applied() < 9 {
+        wakes.wait();
+        member.run_without_waiting();
     }
 }
