@@ -562,10 +562,7 @@ impl<M: StateMachine> Applier<M> {
         writer: SnapshotWriter,
         save: impl FnOnce(&mut dyn Write) -> Result<(), ApplyError>,
     ) -> Result<SnapshotSink, ApplyError> {
-        let mut sink = writer.sink().map_err(|e| match e {
-            NodeError::Storage(e) => self.store_failed(e),
-            e => e.into(),
-        })?;
+        let mut sink = writer.sink().map_err(|e| self.writer_failed(e))?;
         save(&mut Interruptible { sink: &mut sink, applier: self })?;
         // The application may have ignored a refused write.
         if self.is_save_obsolete() { Err(ApplyError::ObsoleteSnapshot) } else { Ok(sink) }
@@ -577,8 +574,7 @@ impl<M: StateMachine> Applier<M> {
             Captured::Written(sink) => sink,
             // A trim frees space only below a snapshot, so a full disk must take this one.
             Captured::OfStream(writer, data) => {
-                let saved = writer.save_to_free_space(&data);
-                return saved.map(|()| data.len() as u64).map_err(|e| self.store_failed(e));
+                return writer.save(&data).map(|()| data.len() as u64).map_err(|e| self.writer_failed(e));
             }
             Captured::View(writer, view) => self.write(writer, |to| Ok(view.save(to)?))?,
         };
@@ -593,6 +589,13 @@ impl<M: StateMachine> Applier<M> {
             self.is_save_superseded.store(true, Ordering::Relaxed);
         }
         error.into()
+    }
+
+    fn writer_failed(&self, error: NodeError) -> ApplyError {
+        match error {
+            NodeError::Storage(e) => self.store_failed(e),
+            e => e.into(),
+        }
     }
 
     /// Whether the snapshot that is being saved is no longer needed. Once true, this stays true

@@ -14,7 +14,6 @@ use super::snapshot::incoming::{Complete, Content};
 use super::{Node, trace};
 use crate::groups::Position;
 use crate::raft::drivers::ready_loop::lost_data::{Lost, Proof};
-use crate::raft::drivers::ready_loop::snapshots::incoming::lacks_data;
 use crate::raft::drivers::ready_loop::writer::pending_writes::RECORD_OVERHEAD;
 use crate::raft::store::codec::conf_change::encode_change;
 use crate::raft::{Forgotten, Refusal};
@@ -93,19 +92,13 @@ impl Node {
 
     #[cold]
     fn step_inline_snapshot(&mut self, message: Message) -> NodeResult<()> {
+        let member = &mut self.member;
+        // A peer's snapshot also replaces committed entries.
+        let needed_from = if is_peer_snapshot(&message) { 0 } else { member.raft().raft_log.committed };
+        member.core.check_has_data(&message, needed_from).map_err(NodeError::of_refusal)?;
         if !is_peer_snapshot(&message) {
-            let member = &mut self.member;
-            member.core.check_has_data(&member.raw, &message).map_err(NodeError::of_refusal)?;
             let delivered = member.core.deliver_snapshot(&mut member.raw, message, None);
             return self.finish_call(delivered).map(drop);
-        }
-        if lacks_data(self.storage(), &message) {
-            let index = message.get_snapshot().get_metadata().index;
-            return Err(self.refused(Refusal::SnapshotWithoutData {
-                group: self.group(),
-                from: message.from,
-                index,
-            }));
         }
         let content = Content::Message(message.get_snapshot().data.to_vec());
         self.step_streamed(Complete { message, received: None, content })

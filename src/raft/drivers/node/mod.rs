@@ -57,7 +57,7 @@ use crate::raft::{Error, GroupStorage, Refusal};
 
 pub use self::apply::Apply;
 pub use self::config::NodeConfig;
-pub use self::drive::{Driven, Driving, DrivingAll, drive_all, drive_all_async};
+pub use self::drive::{Driven, drive_all, drive_all_async};
 pub use self::error::{NodeError, NodeResult};
 pub use self::healing::RepairMessage;
 pub use self::output::Output;
@@ -180,13 +180,12 @@ impl Node {
         watched.map_err(|e| self.fail(e.into()))?;
         self.member.core.skip_ticks(&self.member.raw);
         let raft = self.member.raft();
-        if self.member.is_leader() || self.check_may_campaign().is_ok() {
-            if self.member.is_leader() || raft.election_elapsed + 1 < raft.randomized_election_timeout() {
-                self.member.raw.tick();
-            } else {
-                let outcome = self.member.core.elect(&mut self.member.raw, ::raft::RawNode::tick);
-                self.finish_call(outcome)?;
-            }
+        let may_campaign = !self.member.is_leader() && self.check_may_campaign().is_ok();
+        if may_campaign && raft.election_elapsed + 1 >= raft.randomized_election_timeout() {
+            let outcome = self.member.core.elect(&mut self.member.raw, ::raft::RawNode::tick);
+            self.finish_call(outcome)?;
+        } else if may_campaign || self.member.is_leader() {
+            self.member.raw.tick();
         } else if self.member.core.forgotten().is_some()
             || self.healing.abstains(&self.member)
             || self.is_barred

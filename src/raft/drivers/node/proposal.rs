@@ -201,17 +201,8 @@ impl Proposal {
     /// A [`ProposalError`] that says whether the proposal may still take effect.
     pub fn wait(self) -> Result<Applied, ProposalError> {
         let mut slot = self.shared.slot.lock();
-        loop {
-            if let Some(outcome) = &slot.outcome {
-                return outcome.clone();
-            }
-            if self.shared.decided.wait_until(&mut slot, self.deadline).timed_out() {
-                return match &slot.outcome {
-                    Some(outcome) => outcome.clone(),
-                    None => Err(ProposalError::TimedOut { group: self.group }),
-                };
-            }
-        }
+        self.shared.decided.wait_while_until(&mut slot, |slot| slot.outcome.is_none(), self.deadline);
+        slot.outcome.clone().unwrap_or(Err(ProposalError::TimedOut { group: self.group }))
     }
 }
 
@@ -233,13 +224,17 @@ impl Future for Proposal {
 
 /// The node's half of a proposal. If dropped without an outcome, it reports `NodeGone`.
 #[derive(Debug)]
-struct Completer {
+struct Pending {
+    context: EntryContext,
+    deadline: Instant,
+    /// Whether its entry was handed to the state machine.
+    is_committed: bool,
     shared: Arc<SharedOutcome>,
     group: u64,
     process: Process,
 }
 
-impl Completer {
+impl Pending {
     fn complete(&self, outcome: Outcome) {
         let waker = {
             let mut slot = self.shared.slot.lock();
@@ -253,7 +248,7 @@ impl Completer {
     }
 }
 
-impl Drop for Completer {
+impl Drop for Pending {
     fn drop(&mut self) {
         // In a forked child the node is not gone: it still belongs to the process that opened the
         // log.
@@ -261,15 +256,6 @@ impl Drop for Completer {
             self.complete(Err(ProposalError::NodeGone { group: self.group }));
         }
     }
-}
-
-#[derive(Debug)]
-struct Pending {
-    context: EntryContext,
-    deadline: Instant,
-    /// Whether its entry was handed to the state machine.
-    is_committed: bool,
-    completer: Completer,
 }
 
 /// The context of an entry: the node id, a random number chosen when the node starts, and a
@@ -333,16 +319,13 @@ impl Proposals {
     pub(super) fn open(&mut self, at: Position, context: EntryContext, timeout: Duration) -> Proposal {
         let shared = Arc::new(SharedOutcome::default());
         let deadline = deadline_after(timeout);
-        let completer =
-            Completer { shared: Arc::clone(&shared), group: self.group, process: Process::current() };
-        self.open.insert(at, Pending { context, deadline, is_committed: false, completer });
-        Proposal {
-            shared,
-            group: self.group,
-            deadline,
-            at: Applied { index: at.index, term: at.term },
-            context,
-        }
+        let group = self.group;
+        let process = Process::current();
+        self.open.insert(
+            at,
+            Pending { context, deadline, is_committed: false, shared: Arc::clone(&shared), group, process },
+        );
+        Proposal { shared, group, deadline, at: Applied { index: at.index, term: at.term }, context }
     }
 
     /// Handles a committed entry: fails any different proposal that was pending at its index.
@@ -396,7 +379,7 @@ impl Proposals {
         self.open.retain(|_, p| {
             let keep = p.deadline > now;
             if !keep {
-                p.completer.complete(Err(ProposalError::TimedOut { group }));
+                p.complete(Err(ProposalError::TimedOut { group }));
             }
             keep
         });
@@ -405,13 +388,13 @@ impl Proposals {
     /// Fails all pending proposals because the node failed.
     pub(super) fn fail(&mut self, cause: &NodeError) {
         for (_, pending) in std::mem::take(&mut self.open) {
-            pending.completer.complete(Err(ProposalError::Failed(cause.clone())));
+            pending.complete(Err(ProposalError::Failed(cause.clone())));
         }
     }
 
     fn complete(&mut self, at: Position, outcome: Outcome) {
         if let Some(pending) = self.open.remove(&at) {
-            pending.completer.complete(outcome);
+            pending.complete(outcome);
         }
     }
 }

@@ -244,9 +244,6 @@ impl ReadyLoop {
     /// Compacts for a checkpoint that a batch has saved, or whose entries no receiver needs any
     /// more. An idle group would otherwise keep them until its next checkpoint.
     pub(super) fn compact_if_due(&mut self, raw: &RawNode<SafeStorage>) -> Result<()> {
-        if self.unsaved.is_empty() && self.deferred.is_none() {
-            return Ok(());
-        }
         let saved = self.writer.storage().checkpoint_index();
         let newly_saved = self.unsaved.extract_if(.., |compaction| compaction.index <= saved).last();
         let is_released = self.outgoing.keeps_from(&raw.raft, self.requests.interval()).is_none();

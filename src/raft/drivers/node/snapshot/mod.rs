@@ -42,20 +42,12 @@ use crate::raft::{Error, GroupStorage, SnapshotPolicy, SnapshotReceiver, Snapsho
 /// Saves one snapshot of the state machine, on any thread, because writing it must not delay ticks.
 ///
 /// It carries the configuration as of its index, which only the node knows.
+#[derive(Debug)]
 #[must_use = "the snapshot is only saved by `save`, or by `sink` and its `finish`"]
 pub struct SnapshotWriter {
     storage: GroupStorage,
     index: u64,
     conf_state: ConfState,
-}
-
-impl std::fmt::Debug for SnapshotWriter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SnapshotWriter")
-            .field("group", &self.storage.id())
-            .field("index", &self.index)
-            .finish()
-    }
 }
 
 impl SnapshotWriter {
@@ -72,12 +64,6 @@ impl SnapshotWriter {
     /// Errors of the store; nothing is changed.
     pub fn save(self, data: impl AsRef<[u8]>) -> NodeResult<()> {
         Ok(self.storage.save_snapshot(self.index, self.conf_state, data)?)
-    }
-
-    /// The same as [`SnapshotWriter::save`].
-    #[doc(hidden)]
-    pub fn save_to_free_space(self, data: &[u8]) -> crate::raft::Result<()> {
-        self.storage.save_snapshot(self.index, self.conf_state, data)
     }
 
     /// Returns a sink for streaming data that does not fit into memory. The snapshot is durable

@@ -34,7 +34,8 @@ impl ReadyLoop {
         self.check_message(raw, &message)?;
         let from = message.from;
         let proof = if message.get_msg_type() == MessageType::MsgSnapshot {
-            self.check_has_data(raw, &message)?;
+            // Raft only answers a snapshot below its commit index, so that one needs no data.
+            self.check_has_data(&message, raw.raft.raft_log.committed)?;
             self.deliver_snapshot(raw, message, None)?
         } else {
             self.deliver(raw, message)?
@@ -191,15 +192,10 @@ impl ReadyLoop {
 
     /// Refuses the message of a streamed snapshot, which the log would store as an empty state.
     #[cold]
-    pub(in crate::raft) fn check_has_data(
-        &self,
-        raw: &RawNode<SafeStorage>,
-        message: &Message,
-    ) -> Result<(), Refusal> {
+    pub(in crate::raft) fn check_has_data(&self, message: &Message, needed_from: u64) -> Result<(), Refusal> {
         let storage = self.writer.storage();
         let index = message.get_snapshot().get_metadata().index;
-        // Raft only answers a snapshot below its commit index, so that one needs no data.
-        if index >= raw.raft.raft_log.committed && incoming::lacks_data(storage, message) {
+        if index >= needed_from && incoming::lacks_data(storage, message) {
             return Err(Refusal::SnapshotWithoutData { group: storage.id(), from: message.from, index });
         }
         Ok(())

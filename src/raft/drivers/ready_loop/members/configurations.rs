@@ -28,11 +28,6 @@ impl Configurations {
         self.newest = index;
     }
 
-    /// Resets the history to a snapshot's configuration, which is already stored.
-    pub(super) fn restart(&mut self, index: u64, state: ConfState) {
-        *self = Self::new(index, state);
-    }
-
     pub(super) fn newest_index(&self) -> u64 {
         self.newest
     }

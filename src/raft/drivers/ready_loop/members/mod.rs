@@ -216,7 +216,7 @@ impl Members {
     /// Begins again with the members of a snapshot, which the log has stored.
     pub(in crate::raft) fn note_snapshot(&mut self, id: u64, index: u64, members: &ConfState) {
         self.note_removal(id, index, members);
-        self.configurations.restart(index, members.clone());
+        self.configurations = Configurations::new(index, members.clone());
     }
 
     fn note_removal(&mut self, id: u64, index: u64, members: &ConfState) {

@@ -416,7 +416,9 @@ impl ReadyWriter {
         let must_sync = self.readys.must_sync(&raw.raft) || self.readys.commits_change(&raw.raft);
         // A Ready that needs no sync can be advanced even if its write is refused.
         if on_backpressure == OnBackpressure::Block || !must_sync {
-            self.stop_waiting_for_space();
+            if !self.has_bookkeeping() {
+                self.persists.leave_wait_queue();
+            }
             return true;
         }
         let mut claimed = *ahead + self.keys.size_in_log();
@@ -426,12 +428,6 @@ impl ReadyWriter {
             *ahead = claimed;
         }
         has_space
-    }
-
-    fn stop_waiting_for_space(&mut self) {
-        if !self.has_bookkeeping() {
-            self.persists.leave_wait_queue();
-        }
     }
 
     /// Adds raft's Ready to `writes`, unless its snapshot needs another write first.
