@@ -37,4 +37,5 @@ pub(crate) use super::types::error::{content, incomplete, not_reencrypted};
 pub(crate) use super::types::options::ScrubSchedule;
 pub(crate) use super::types::primitives::{Cursor, Put};
 pub(crate) use super::types::problem::Problem;
+pub(crate) use super::types::raft_signature::MEMBER_ID;
 pub(crate) use super::worker::{Stop, Worker};

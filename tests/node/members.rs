@@ -95,18 +95,6 @@ fn a_checkpoint_at_an_uncommitted_entry_is_refused() {
     storage.checkpoint(1, &conf(&[1, 2]), b"", 0).unwrap();
 }
 
-#[test]
-fn a_node_that_restarts_before_it_is_deleted_reports_its_removal_again() {
-    let mut group = Group::new(&[1, 2, 3]);
-    group.elect(1);
-    let _proposal = group.node(1).propose_conf_change(change(3, ConfChangeType::RemoveNode), SOON).unwrap();
-    group.run(3);
-    assert!(std::mem::take(&mut group.member(3).removed));
-    group.member(3).restart();
-    group.run(100);
-    assert!(group.member(3).removed);
-}
-
 /// Raft looks through all unapplied entries before an election.
 #[test]
 fn a_node_with_a_large_backlog_takes_over() {

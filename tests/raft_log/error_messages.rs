@@ -153,8 +153,8 @@ fn failed_state_machine() -> Vec<Met> {
             (ready_loop, raw)
         }
 
-        fn handle(&mut self, _: &mut Self::Member, _: Work) -> std::result::Result<(), ()> {
-            Err(())
+        fn handle(&mut self, _: &mut Self::Member, work: Work) -> std::result::Result<(), ()> {
+            if matches!(work, Work::Apply(_)) { Err(()) } else { Ok(()) }
         }
 
         fn snapshot(&mut self, _: &mut Self::Member) -> Option<Vec<u8>> {

@@ -29,11 +29,6 @@ pub(crate) fn term_of_vote<C: RaftTypeConfig>(vote: &VoteOf<C>) -> u64 {
     vote.leader_id.term
 }
 
-/// Whether a quorum has granted the vote, so that it names a leader.
-pub(crate) fn is_committed<C: RaftTypeConfig>(vote: &VoteOf<C>) -> bool {
-    vote.committed
-}
-
 /// Whether a vote may replace the stored one. With `single-term-leader`, openraft's own comparison
 /// panics for two leaders of one term.
 pub(crate) fn follows<C: RaftTypeConfig>(vote: &VoteOf<C>, stored: &VoteOf<C>) -> bool {

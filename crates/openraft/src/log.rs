@@ -253,7 +253,7 @@ impl Log {
     pub async fn remove_group(&self, id: u64) -> Result<()> {
         let _lease = WriterLease::take(&self.leased, id)?;
         let mut batch = self.groups.batch();
-        batch.remove_replica(id)?;
+        batch.remove_replica(id, None)?;
         let snapshots = self.snapshots.lock().remove(&id).and_then(|store| store.upgrade());
         if let Some(snapshots) = snapshots {
             snapshots.retire().await;

@@ -23,8 +23,8 @@ use crate::purge_gate::PurgeGate;
 use crate::raw::{COMMITTED, Encoded, NewEntries, PURGED, RawLog, VOTE};
 use crate::snapshots::Snapshots;
 use crate::version::{
-    EntryOf, LogIdOf, LogState, OptionalSend, RaftTypeConfig, VoteOf, follows, is_committed, log_id,
-    on_durable, position, position_of_entry, term_of_vote,
+    EntryOf, LogIdOf, LogState, OptionalSend, RaftTypeConfig, VoteOf, follows, log_id, on_durable, position,
+    position_of_entry, term_of_vote,
 };
 
 impl Log {
@@ -248,14 +248,6 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
             && !follows::<C>(vote, stored)
         {
             return Err(Error::VoteFalls { group, stored: stored.to_string(), offered: vote.to_string() });
-        }
-        // An empty member is asked for its vote in term 1 when a group is founded. A later term may
-        // be one in which it has voted as a member of the removed group.
-        if stored.is_none() && !is_committed::<C>(vote) && !self.reader.raw.has_had_entries()? {
-            let term = term_of_vote::<C>(vote);
-            if (2..=self.writer.log.group_log().tombstone(group)?.term).contains(&term) {
-                return Err(Error::SecondVote { group, term });
-            }
         }
         self.reader.raw.save_vote(&self.encode_vote(vote)?).await?;
         self.writer.has_saved_vote.store(true, Ordering::Release);

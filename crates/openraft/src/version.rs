@@ -40,11 +40,6 @@ pub(crate) fn term_of_vote<C: RaftTypeConfig>(vote: &VoteOf<C>) -> u64 {
     vote.leader_id().term().as_u64().unwrap_or(0)
 }
 
-/// Whether a quorum has granted the vote, so that it names a leader.
-pub(crate) fn is_committed<C: RaftTypeConfig>(vote: &VoteOf<C>) -> bool {
-    vote.is_committed()
-}
-
 /// Whether a vote may replace the stored one.
 pub(crate) fn follows<C: RaftTypeConfig>(vote: &VoteOf<C>, stored: &VoteOf<C>) -> bool {
     matches!(RaftVote::partial_cmp(vote, stored), Some(Ordering::Greater | Ordering::Equal))

@@ -12,13 +12,20 @@ use crate::groups::types::error::Result;
 use crate::groups::types::group_tombstone::{GroupTombstone, PREFIX};
 use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::position::Position;
-use crate::groups::types::raft_signature::{HARD_STATE, MARK, is_of_openraft, is_of_raft, mark_of};
+use crate::groups::types::raft_signature::{
+    HARD_STATE, MARK, MEMBER_ID, is_of_openraft, is_of_raft, mark_of,
+};
 use crate::{Flush, LostData};
 
 /// The value of [`MARK`] while no leader has said how much the member must catch up.
 const NOT_FINAL: [u8; 1] = [0];
 
 impl Group {
+    /// Whether a driver of the application has run this Raft group. A host's groups have no id.
+    pub(crate) fn has_member_id(&self) -> Result<bool> {
+        Ok(self.read()?.key(MEMBER_ID).is_some())
+    }
+
     /// Whether this Raft group may have lost acknowledged data.
     ///
     /// # Errors
@@ -40,15 +47,18 @@ impl GroupLog {
     pub fn mark_after_loss(&self) -> Result<()> {
         let disk = self.wal().disk();
         let lost = LostData::read(&**disk, self.wal().durable_lsn())?;
-        // A host takes new replica ids instead, which may still vote in a forced recovery.
-        if lost == LostData::default() || LostData::is_of_host(&**disk)? {
+        if lost == LostData::default() {
             return Ok(());
         }
+        // A host takes new replica ids instead, which may still vote in a forced recovery. It then
+        // clears the record itself. Only the application's own groups in its log have a member id.
+        let is_of_host = LostData::is_of_host(&**disk)?;
         let mut batch = self.batch();
         for id in self.groups().into_iter().filter(|id| lost.affects_all || lost.groups.contains_key(id)) {
             let Some(group) = self.group(id) else { continue };
             let state = group.state()?;
-            if is_of_raft(&state) || is_of_openraft(&state) {
+            let is_hosted = is_of_host && !group.has_member_id()?;
+            if is_of_openraft(&state) || (is_of_raft(&state) && !is_hosted) {
                 let (hard, _) = state.get(HARD_STATE).unwrap_or_default();
                 let earlier = mark_of(&state).unwrap_or_default();
                 let at = Position { index: hard.index.max(earlier.index), term: hard.term.max(earlier.term) };
@@ -56,21 +66,26 @@ impl GroupLog {
                 self.submit_if_large(&mut batch)?;
             }
         }
+        if is_of_host {
+            return self.commit_marks(batch);
+        }
         for (&id, &term) in lost.groups.iter().filter(|(id, _)| self.group(**id).is_none()) {
-            let earlier = self.tombstone(id)?.at_least(term, 0);
-            batch.put_tombstone(id, GroupTombstone { has_lost_data: true, ..earlier })?;
+            let term = self.tombstone(id)?.term.max(term);
+            batch.put_tombstone(id, GroupTombstone { term, member: 0, has_lost_data: true })?;
             self.submit_if_large(&mut batch)?;
         }
         self.commit_marks(batch)?;
         Ok(LostData::clear(&**disk, self.wal().durable_lsn())?)
     }
 
-    /// Durably removes the marks of the `chosen` groups, including those in tombstones, so that
-    /// they vote with the data that they have. Returns the groups that had one.
+    /// Accepts a loss of data in the `chosen` Raft groups, as `seawall recover --restored` does, so
+    /// that they vote with the data that they have. Returns the groups that were marked.
+    ///
+    /// Call it before they start, and only for an only voter or a cluster that was restored as a
+    /// whole (`docs/recover/lost-data.md`). Any other member could replace committed entries.
     ///
     /// # Errors
     /// [`Error::Log`](crate::groups::Error::Log).
-    #[doc(hidden)]
     pub fn unmark(&self, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>> {
         let mut unmarked = Vec::new();
         let mut batch = self.batch();

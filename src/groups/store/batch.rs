@@ -133,18 +133,21 @@ impl WriteBatch {
     }
 
     /// Like [`WriteBatch::remove_group`], for a Raft group, which leaves a tombstone if it has had
-    /// a term or a mark.
+    /// a term or a mark. `member` is this log's member in it, if that is known.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::Content`] if a newer release has written its last
     /// tombstone.
     #[doc(hidden)]
-    pub fn remove_replica(&mut self, group: u64) -> Result<()> {
+    pub fn remove_replica(&mut self, group: u64, member: Option<u64>) -> Result<()> {
         let nth = self.existing(group)?;
         let stored = self.stored_tombstone(group)?;
         let tombstone = GroupTombstone::of(&self.staged_state(nth)?, stored);
         self.remove_group(group)?;
-        if tombstone == stored { Ok(()) } else { self.put_tombstone(group, tombstone) }
+        if tombstone == stored {
+            return Ok(());
+        }
+        self.put_tombstone(group, GroupTombstone { member: member.unwrap_or(0), ..tombstone })
     }
 
     /// The tombstone that a new group with this id would follow, even if this batch has left it.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  key     \xff\xffseawall/gone/ | group u64, big-endian
-//!  value   version u8 = 1 | has_lost_data u8 | term varint | vote varint
+//!  value   version u8 = 1 | has_lost_data u8 | term varint | member varint
 //! ```
 //!
 //! **Invariants.** It is written in the batch that removes its group. It stays if the id is used
@@ -10,7 +10,7 @@
 
 use super::error::ContentProblem;
 use super::primitives::{Cursor, Put};
-use super::raft_signature::{HARD_STATE, is_of_raft, mark_of};
+use super::raft_signature::{HARD_STATE, mark_of};
 use super::state::State;
 
 pub(in crate::groups) const PREFIX: &[u8] = b"\xff\xffseawall/gone/";
@@ -23,8 +23,8 @@ const VERSION: u8 = 1;
 pub struct GroupTombstone {
     /// The highest term of any earlier group with this id.
     pub term: u64,
-    /// The vote in that term. It is 0 for openraft, whose votes only its codec can read.
-    pub vote: u64,
+    /// The id of this log's member in the last of them, or 0 if that is unknown.
+    pub member: u64,
     /// Whether a repair has dropped the group, or it was removed before it had caught up.
     pub has_lost_data: bool,
 }
@@ -32,18 +32,10 @@ pub struct GroupTombstone {
 impl GroupTombstone {
     /// The tombstone of a group with this state, whose id has had the `earlier` one.
     pub(in crate::groups) fn of(state: &State, earlier: GroupTombstone) -> GroupTombstone {
-        let (hard, vote) = state.get(HARD_STATE).unwrap_or_default();
-        let vote = match vote.try_into() {
-            Ok(vote) if is_of_raft(state) => u64::from_le_bytes(vote),
-            _ => 0,
-        };
+        let (hard, _) = state.get(HARD_STATE).unwrap_or_default();
         let mark = mark_of(state);
-        let own = GroupTombstone { term: hard.term, vote, has_lost_data: mark.is_some() };
-        own.at_least(earlier.term, earlier.vote).at_least(mark.unwrap_or_default().term, 0)
-    }
-
-    pub(in crate::groups) fn at_least(self, term: u64, vote: u64) -> GroupTombstone {
-        if (term, vote) > (self.term, self.vote) { GroupTombstone { term, vote, ..self } } else { self }
+        let term = hard.term.max(earlier.term).max(mark.unwrap_or_default().term);
+        GroupTombstone { term, member: 0, has_lost_data: mark.is_some() }
     }
 
     pub(in crate::groups) fn key(group: u64) -> Vec<u8> {
@@ -58,7 +50,7 @@ impl GroupTombstone {
     pub(in crate::groups) fn encode(self) -> Vec<u8> {
         let mut out = vec![VERSION, u8::from(self.has_lost_data)];
         out.put_varint(self.term);
-        out.put_varint(self.vote);
+        out.put_varint(self.member);
         out
     }
 
@@ -69,7 +61,7 @@ impl GroupTombstone {
             return Err(ContentProblem::UnknownVersion(u32::from(version)));
         }
         let has_lost_data = cursor.u8()? != 0;
-        let tombstone = GroupTombstone { has_lost_data, term: cursor.varint()?, vote: cursor.varint()? };
+        let tombstone = GroupTombstone { has_lost_data, term: cursor.varint()?, member: cursor.varint()? };
         cursor.finish()?;
         Ok(tombstone)
     }
@@ -82,7 +74,7 @@ mod tests {
     #[test]
     fn the_bytes_of_a_tombstone_never_change() {
         const GOLDEN: [u8; 5] = [1, 1, 0xac, 2, 3];
-        let tombstone = GroupTombstone { term: 300, vote: 3, has_lost_data: true };
+        let tombstone = GroupTombstone { term: 300, member: 3, has_lost_data: true };
         assert_eq!(GroupTombstone::key(258), b"\xff\xffseawall/gone/\0\0\0\0\0\0\x01\x02");
         assert_eq!(tombstone.encode(), GOLDEN);
         assert_eq!(GroupTombstone::decode(&GOLDEN), Ok(tombstone));

@@ -11,6 +11,8 @@ use super::state::State;
 pub(in crate::groups) const HARD_STATE: Field = Field::ALL[0];
 /// It has bytes while the group may have lost acknowledged data.
 pub(in crate::groups) const MARK: Field = Field::ALL[1];
+/// The key with the id of the group's member, which each driver but a host's stores.
+pub(crate) const MEMBER_ID: &[u8] = b"\xff\xffseawall/id";
 const APPLIED: Field = Field::ALL[4];
 const CONF_STATE: Field = Field::ALL[5];
 const OPENRAFT_KIND: Field = Field::ALL[9];

@@ -11,6 +11,7 @@ use super::codec::conf_state::encode_conf;
 use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, state_fields};
 use super::earlier_group::initial_state;
+use super::member_id::stored_member;
 use super::raft_shared::RaftShared;
 use super::snapshot::{Meta, NewFiles};
 use super::snapshot_receiver::ReceivedSnapshot;
@@ -566,7 +567,11 @@ impl WriteBatch {
     /// [`Error::NoSuchGroup`].
     pub fn remove_group(&mut self, group: u64) -> Result<()> {
         self.view(group)?;
-        self.groups.remove_replica(group)?;
+        let member = match self.shared.log().group(group) {
+            Some(stored) => stored_member(group, &*stored.read()?)?,
+            None => None,
+        };
+        self.groups.remove_replica(group, member)?;
         self.changes_snapshots = true;
         Ok(())
     }

@@ -25,7 +25,9 @@ pub(super) fn initial_state(
 ) -> Fixed {
     let GroupTombstone { term, has_lost_data, .. } = earlier;
     if has_lost_data {
-        return Fixed { forgotten: Some(Forgotten::at_least(0, term)), ..new };
+        // Only a leader of that term can end the mark, so the member moves to it.
+        let hard = Hard { term: term.max(new.hard.term), ..new.hard };
+        return Fixed { hard, forgotten: Some(Forgotten::at_least(0, term)), ..new };
     }
     if term == 0 || new.applied.index > 0 {
         return new;
@@ -38,10 +40,11 @@ pub(super) fn initial_state(
 }
 
 impl GroupStorage {
-    /// The highest term of an earlier group with this id in this log, or 0. This member may have
-    /// voted in any term up to it, and a late message of such a term proves no loss.
-    pub(in crate::raft) fn earlier_term(&self) -> u64 {
+    /// The highest term of `member` in an earlier group with this id, or 0. It may have voted in
+    /// any term up to that, and a late message of such a term proves no loss.
+    pub(in crate::raft) fn earlier_term(&self, member: u64) -> u64 {
         // The group could not have been created on an unreadable tombstone.
-        self.shared().log().tombstone(self.id()).map_or(0, |earlier| earlier.term)
+        let earlier = self.shared().log().tombstone(self.id()).unwrap_or_default();
+        if [0, member].contains(&earlier.member) { earlier.term } else { 0 }
     }
 }

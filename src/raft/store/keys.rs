@@ -3,13 +3,11 @@
 use std::ops::RangeBounds;
 
 use super::log::RaftLog;
+use crate::groups::raft_interface::MEMBER_ID;
 use crate::groups::{KeyScope, KeyValue, ScanOrder};
 #[cfg(doc)]
 use crate::raft::error::Error;
 use crate::raft::error::Result;
-
-/// The key with the id of the group's member, in a log without a node id.
-pub(super) const MEMBER_ID: &[u8] = b"\xff\xffseawall/id";
 
 /// The key in which a `ReadyLoop` keeps a group's recent members.
 pub(in crate::raft) const MEMBER_HISTORY: &[u8] = b"\xff\xffseawall/members";

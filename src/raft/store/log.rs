@@ -432,11 +432,10 @@ impl RaftLog {
         Ok(log)
     }
 
-    /// As [`GroupLog::unmark`](crate::groups::GroupLog::unmark).
+    /// Accepts a loss of data: see [`GroupLog::unmark`](crate::groups::GroupLog::unmark).
     ///
     /// # Errors
     /// [`Error::Log`].
-    #[doc(hidden)]
     pub fn unmark(&self, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>> {
         Ok(self.shared.log().unmark(chosen)?)
     }

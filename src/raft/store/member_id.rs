@@ -2,8 +2,8 @@
 //! entries.
 //!
 //! **Invariant.** A group has a stored member id no later than the first vote or entry that a
-//! driver writes. That id is the log's node id if the log has one, and otherwise the group's key
-//! [`MEMBER_ID`].
+//! driver writes. That id is in the group's key [`MEMBER_ID`]. A host has only its log's node id,
+//! so the key also tells the application's groups from the host's.
 //!
 //! * The key is submitted without a sync. Every later write of the group follows it in the log, so
 //!   a crash that loses the key loses those writes too.
@@ -18,10 +18,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 
 use super::codec::state_fields;
-use super::keys::MEMBER_ID;
 use super::storage::GroupStorage;
 use crate::Flush;
-use crate::groups::raft_interface::{Cursor, GroupContents};
+use crate::groups::raft_interface::{Cursor, GroupContents, MEMBER_ID};
 use crate::groups::{self, ContentProblem, Group};
 use crate::raft::error::{Error, Result, StartProblem};
 
@@ -74,15 +73,24 @@ fn stage(batch: &mut groups::WriteBatch, group: u64, id: u64) -> groups::Result<
 }
 
 impl GroupStorage {
+    /// Whether a driver of the application has run this group, and not only a host.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchGroup`].
+    #[doc(hidden)]
+    pub fn has_member_id(&self) -> Result<bool> {
+        Ok(self.as_group().has_member_id()?)
+    }
+
     /// Makes sure that this group belongs to the member `id`. A driver calls this before it writes.
     /// It waits for no sync.
-    pub(in crate::raft) fn bind_member(&self, id: u64) -> Result<()> {
+    pub(in crate::raft) fn bind_member(&self, id: u64, is_hosted: bool) -> Result<()> {
         let group = self.id();
         let shared = self.shared();
         let stored = stored_member(group, &*self.read()?)?;
         match shared.wal().owner() {
             Some(owner) if owner != id => return Err(other_node(group, id, owner)),
-            Some(_) if stored.is_none() => return Ok(()),
+            Some(_) if is_hosted && stored.is_none() => return Ok(()),
             Some(_) => {}
             None => check_member(group, &*self.read()?, id)?,
         }
@@ -174,8 +182,8 @@ mod tests {
         };
         let refused = (0..).find_map(|key| put(key).err()).unwrap();
         assert!(matches!(refused, Error::KeyLimit { .. }), "{refused}");
-        storage.bind_member(3).unwrap();
-        storage.bind_member(2).unwrap_err();
+        storage.bind_member(3, false).unwrap();
+        storage.bind_member(2, false).unwrap_err();
     }
 
     #[test]

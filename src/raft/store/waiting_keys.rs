@@ -12,7 +12,7 @@ use super::batch::WriteBatch;
 use super::log::RaftLog;
 use super::storage::GroupStorage;
 use crate::Flush;
-use crate::groups::KeyScope;
+use crate::groups::{Group, KeyScope};
 use crate::raft::error::{Error, Result};
 
 #[derive(Debug)]
@@ -32,7 +32,12 @@ impl KeyWrite {
     }
 }
 
-type Writes = Mutex<Vec<KeyWrite>>;
+#[derive(Debug)]
+struct Writes {
+    /// The loop's group. Unlike its id, this handle does not refer to a later group.
+    group: Group,
+    list: Mutex<Vec<KeyWrite>>,
+}
 
 /// The keys of one loop. They fit into one batch.
 #[derive(Default)]
@@ -66,7 +71,8 @@ impl WaitingKeys {
         if size > max {
             return Err(crate::Error::BatchTooLarge { size, max }.into());
         }
-        self.writes.get_or_insert_default().lock().push(write);
+        let new = || Arc::new(Writes { group: storage.as_group().clone(), list: Mutex::default() });
+        self.writes.get_or_insert_with(new).list.lock().push(write);
         self.size_in_log = size;
         Ok(())
     }
@@ -82,7 +88,7 @@ impl WaitingKeys {
 
     pub(in crate::raft) fn stage(&self, batch: &mut WriteBatch) -> Result<()> {
         let Some(writes) = &self.writes else { return Ok(()) };
-        writes.lock().iter().try_for_each(|write| write.stage(batch))
+        writes.list.lock().iter().try_for_each(|write| write.stage(batch))
     }
 
     /// Forgets the keys, because they are submitted.
@@ -90,7 +96,7 @@ impl WaitingKeys {
     pub(in crate::raft) fn clear(&mut self) {
         if let Some(writes) = self.writes.take() {
             // A sync that has found them must not write them after the loop's later keys.
-            writes.lock().clear();
+            writes.list.lock().clear();
             self.size_in_log = 0;
         }
     }
@@ -109,9 +115,7 @@ impl WaitingKeys {
     /// Writes the postponed keys of a loop that is dropped, before any later write of the group.
     pub(in crate::raft) fn write_postponed(&self, storage: &GroupStorage) {
         let Some(writes) = self.writes.as_ref().filter(|writes| Arc::weak_count(writes) > 0) else { return };
-        // A batch finds its group by id, which may belong to a new group by now.
         if storage.shared().is_here()
-            && storage.bounds().is_some()
             && let Err(e) = submit(writes, &storage.log())
         {
             *storage.shared().postponed_keys().failure.lock() = Some(e);
@@ -131,15 +135,21 @@ impl PostponedKeys {
     }
 }
 
+/// The keys of a removed group go with it.
 fn submit(writes: &Writes, log: &RaftLog) -> Result<()> {
-    let mut writes = writes.lock();
-    let mut batch = log.batch();
-    let staged = writes.iter().try_for_each(|write| write.stage(&mut batch));
-    match staged.and_then(|()| log.submit_with(batch, Flush::WithNext)) {
-        Ok(_) => writes.clear(),
-        // The keys' own loop fails with that error.
-        Err(Error::NoSuchGroup { .. }) => {}
-        Err(e) => return Err(e),
+    let mut list = writes.list.lock();
+    if writes.group.read().is_err() {
+        list.retain(|write| write.scope != writes.group.id().into());
     }
+    loop {
+        let mut batch = log.batch();
+        let staged = list.iter().try_for_each(|write| write.stage(&mut batch));
+        match staged.and_then(|()| log.submit_with(batch, Flush::WithNext)) {
+            Ok(_) => break,
+            Err(Error::NoSuchGroup { group }) => list.retain(|write| write.scope != group.into()),
+            Err(e) => return Err(e),
+        }
+    }
+    list.clear();
     Ok(())
 }

@@ -1,7 +1,10 @@
 //! Tells a block with one flipped bit from a torn write.
 //!
 //! A torn write leaves whole sectors as they were before. A block that passes all its checks once a
-//! single bit is inverted was therefore written completely, and may have been acknowledged.
+//! single bit is inverted may have been acknowledged, if that bit's sector was written. In a
+//! recycled file only a header shows that, because an older payload can be almost the same.
+
+use std::ops::Range;
 
 use crate::error::{CorruptionReason, Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
@@ -45,11 +48,24 @@ pub(super) fn has_flipped_bit(segment: &Segment, lsn: Lsn) -> Result<bool> {
         return Ok(false);
     };
     // The only bit that was to be set in an unwritten sector looks like a flipped one.
-    if is_zero(sector_around(&block, segment.offset(lsn), bit / 8)) {
+    let sector = sector_around(segment.offset(lsn), bit / 8, block.len());
+    if block.get(sector.clone()).is_none_or(is_zero) {
         return Ok(false);
     }
     invert(&mut block, bit);
-    Ok(check_block(&block, &header, identity).is_ok())
+    let is_written = !segment.generation.recycled || has_header(&block, &header, identity, &sector);
+    Ok(is_written && check_block(&block, &header, identity).is_ok())
+}
+
+/// Whether this part of a block holds a whole header, whose checksum fits no earlier use of a file.
+fn has_header(block: &[u8], header: &BlockHeader, identity: &Identity, part: &Range<usize>) -> bool {
+    let mut has_record_header = false;
+    // It fails for a compressed block, which shows no record's header.
+    let examined = examine_block(block, header, identity, |at, record, _| {
+        has_record_header |= part.start <= at && at + record.header_len() <= part.end;
+        !has_record_header
+    });
+    (part.start == 0 && BLOCK_HEADER <= part.end) || (examined.is_ok() && has_record_header)
 }
 
 /// Up to `len` bytes at `lsn`, fewer at the end of the file.
@@ -63,10 +79,9 @@ fn read(segment: &Segment, lsn: Lsn, len: usize) -> Result<Vec<u8>> {
 
 /// The part of a block that shares a sector with its byte `at`. The block is at `offset` in its
 /// file.
-fn sector_around(block: &[u8], offset: u64, at: usize) -> &[u8] {
+fn sector_around(offset: u64, at: usize, block_len: usize) -> Range<usize> {
     let into_sector = in_memory(offset.saturating_add(at as u64) % SECTOR as u64);
-    let end = block.len().min(at + SECTOR - into_sector);
-    block.get(at.saturating_sub(into_sector)..end).unwrap_or_default()
+    at.saturating_sub(into_sector)..block_len.min(at + SECTOR - into_sector)
 }
 
 fn invert(bytes: &mut [u8], bit: usize) {

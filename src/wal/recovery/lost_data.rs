@@ -104,7 +104,15 @@ impl LostData {
         if !LostData::is_of_host(disk)? {
             return Ok(false);
         }
-        Ok(names(disk)?.iter().any(|name| name == LOST_DATA) || legacy_marks::is_host_truncated(disk)?)
+        Ok(LostData::is_set(disk)? || legacy_marks::is_host_truncated(disk)?)
+    }
+
+    /// Whether the file exists.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn is_set(disk: &dyn Disk) -> Result<bool> {
+        Ok(names(disk)?.iter().any(|name| name == LOST_DATA))
     }
 
     /// Whether a host of `seawall-replica` has run on the log.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use raft::Config;
 use raft::eraftpb::{ConfChangeType, ConfState, EntryType, MessageType};
+use seawall::groups::KeyScope;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::{Batch, Options};
@@ -301,4 +302,17 @@ fn a_sync_on_another_thread_neither_blocks_the_loop_nor_reorders_its_keys() {
         assert!(has_returned, "`try_next` blocks");
     });
     assert_eq!(log.get(GROUP, b"key").unwrap().as_deref(), Some(&b"second"[..]));
+}
+
+#[test]
+fn only_the_postponed_keys_of_a_removed_group_go_with_it() {
+    let (mut member, log, gate) = with_postponed_key(&SimDisk::new());
+    member.ready_loop.put(KeyScope::Log, b"key", b"of the log").unwrap();
+    member.run_without_waiting();
+    gate.open();
+    log.remove_group(GROUP).unwrap();
+    log.create_group(GROUP, conf(&[1])).unwrap();
+    log.sync().unwrap();
+    assert_eq!(log.get(GROUP, b"key").unwrap(), None);
+    assert!(log.get(KeyScope::Log, b"key").unwrap().is_some());
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, StateRole};
 use seawall::io::Disk;
-use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::io::sim::{CrashStyle, Fate, Rng, SimDisk};
 use seawall::raft::lost_quorum::{NewMembers, Survey};
 use seawall::raft::{Error, ReadyLoop, Refusal, StartProblem};
 use seawall_test_support::raft::conf;
@@ -328,4 +328,106 @@ fn a_marked_member_forgets_a_silent_leader() {
     assert_eq!(members[1].raw.raft.leader_id, 1);
     pass(&mut members[1..2], TIMEOUT);
     assert_eq!((members[1].raw.raft.leader_id, members[1].raw.raft.term), (raft::INVALID_ID, 1));
+}
+
+fn restored(original: &Member) -> SimDisk {
+    let backup = SimDisk::new();
+    original.storage().log().backup_on(Arc::new(backup.clone())).unwrap();
+    backup
+}
+
+/// Member 2 has helped to replace leader 1, and to commit `b`. Its backup knows neither.
+#[test]
+fn a_restored_member_does_not_help_a_deposed_leader_to_commit() {
+    let mut members = three_members();
+    members[0].lead();
+    pass(&mut members, 1);
+    let backup = restored(&members[1]);
+    members[2].lead();
+    pass(&mut members[1..], 1);
+    members[2].commit(b"b");
+    pass(&mut members[1..], 1);
+    assert_eq!(members[2].state, b"b");
+
+    members[1] = on(&backup, 2, &[]);
+    members[0].commit(b"c");
+    pass(&mut members[..2], 5 * TIMEOUT);
+    assert!(members[0].state.is_empty() && is_marked(&members[1]));
+    pass(&mut members, 10 * TIMEOUT);
+    assert!(members.iter().all(|member| member.state == b"b" && !is_marked(member)));
+}
+
+#[test]
+fn the_mark_of_a_restored_member_ends_in_an_idle_group() {
+    for voters in [&[1, 2][..], &[1, 2, 3]] {
+        let mut members: Vec<Member> = voters.iter().map(|id| on(&SimDisk::new(), *id, voters)).collect();
+        members[0].lead();
+        pass(&mut members, TIMEOUT);
+        members[1] = on(&restored(&members[1]), 2, &[]);
+        assert!(is_marked(&members[1]));
+        pass(&mut members, TIMEOUT);
+        assert!(!is_marked(&members[1]), "{voters:?}");
+    }
+}
+
+#[test]
+fn the_mark_of_a_removed_group_ends_in_a_new_one_with_lower_terms() {
+    let mut original = on(&SimDisk::new(), 2, &[2, 4, 5]);
+    original.step(Message { commit: 0, ..heartbeat(4, 2, 50) }).unwrap();
+    original.run();
+    let log = options(false).open_on(Arc::new(restored(&original))).unwrap();
+    log.remove_group(GROUP).unwrap();
+    let mut members = three_members();
+    members[1] = Member::on(2, &log, &conf(&[1, 2, 3]));
+    assert!(is_marked(&members[1]));
+    pass(&mut members, 20 * TIMEOUT);
+    assert!(!is_marked(&members[1]));
+}
+
+#[test]
+fn a_heartbeat_in_a_term_of_a_removed_group_proves_a_loss_only_of_another_member() {
+    for (id, proves_loss) in [(2, false), (4, true)] {
+        let mut earlier = on(&SimDisk::new(), 2, &[1, 2, 3]);
+        earlier.step(Message { commit: 0, ..heartbeat(1, 2, 5) }).unwrap();
+        earlier.run();
+        let log = earlier.storage().log();
+        drop(earlier);
+        log.remove_group(GROUP).unwrap();
+        assert_eq!(Member::on(id, &log, &conf(&[])).step(heartbeat(1, id, 5)).is_err(), proves_loss);
+    }
+}
+
+/// The commands differ in one small field. The power fails when the first page of a write is on the
+/// disk, and the second still has the bytes of the recycled segment.
+#[test]
+fn a_torn_write_that_resembles_a_flipped_bit_marks_nothing() {
+    let disk = SimDisk::new();
+    let open = |disk: &SimDisk| RaftOptions::new().first_start(true).open_on(Arc::new(disk.clone())).unwrap();
+    let log = open(&disk);
+    let mut member = Member::on(1, &log, &conf(&[1]));
+    member.lead();
+    let mut rng = Rng::new(1);
+    let mut command: Vec<u8> = (0..5000).map(|_| rng.draw() as u8).collect();
+    let mut crashes = 0;
+    for count in 0..2100 {
+        if count == 2000 {
+            disk.keep_history();
+        }
+        command[4990] = rng.below(4) as u8;
+        let first_call = disk.calls();
+        member.commit(&command);
+        for during in (first_call..disk.calls()).filter_map(|call| disk.before(call)) {
+            if during.unsynced_sectors() == 2 {
+                crashes += 1;
+                let restarted = open(&during.crash_as(&[Fate::Kept, Fate::Lost]));
+                assert_eq!(restarted.group(GROUP).unwrap().recovered().forgotten, None);
+            }
+        }
+        if count % 20 == 19 {
+            member.ready_loop.checkpoint(&member.raw, member.ready_loop.applied(), b"state", 0).unwrap();
+            member.run();
+            log.purge().unwrap();
+        }
+    }
+    assert!(crashes > 20, "{crashes}");
 }

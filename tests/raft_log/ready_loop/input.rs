@@ -260,8 +260,8 @@ fn take(member: &mut Member, step: Step) -> seawall::raft::Result<()> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: cases(100, 1000), ..ProptestConfig::default() })]
 
-    /// No input stops the loop. It can restart from its log, unless it is an only voter that has lost
-    /// data.
+    /// No input stops the loop. It can restart from its log, unless it is an only voter that has
+    /// lost data.
     #[test]
     fn arbitrary_input_never_panics(
         fields in any_fields(),

@@ -238,6 +238,12 @@ fn a_member_whose_owner_steps_raft_directly_learns_of_its_removal() {
     leader.lead();
     exchange(&mut leader, &mut removed, 1);
     leader.propose_change(RemoveNode, 2);
-    exchange(&mut leader, &mut removed, 1);
+    leader.run();
+    leader.send_to(&mut removed);
+    removed.run();
+    removed.send_to(&mut leader);
+    leader.run();
+    leader.send_to(&mut removed);
+    removed.run();
     assert_eq!(removed.ready_loop.applied(), 2);
 }

@@ -151,7 +151,7 @@ fn a_raft_log_in_layout_1_is_marked() {
     let world = golden("layout-1/raft");
     assert_eq!(Plan::new(&*world.store, Moment::Latest).unwrap().is_raft(), Some(true));
     drop(world.restore_and_open("member", Moment::Latest));
-    assert!(world.dir("member/restored").is_file());
+    assert!(world.dir("member/lost-data").is_file());
     assert_eq!(std::fs::read_dir(world.dir("member/snapshots")).unwrap().count(), 1);
 }
 

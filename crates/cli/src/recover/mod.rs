@@ -4,6 +4,7 @@ mod apply;
 mod args;
 mod choose_replica;
 mod empty_voters;
+mod marked_voters;
 mod print;
 mod replica_origins;
 mod restored_voters;
@@ -38,6 +39,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         decisions.push(Decision::of(group, args, &surveys)?);
     }
     empty_voters::check(args, &surveys, &mut decisions)?;
+    marked_voters::check(args, &surveys, &mut decisions)?;
     restored_voters::check(args, &surveys, &mut decisions)?;
     let done = if args.yes { apply(args, &surveys, &decisions)? } else { Vec::new() };
     if format == Format::Json {

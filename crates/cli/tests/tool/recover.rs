@@ -477,3 +477,17 @@ fn a_restore_is_refused_if_the_other_backups_lack_the_group() {
     let output = seawall(&[&["recover", &paths[0], &paths[1], &paths[2]], &flags[..]].concat());
     assert!(text(&output).contains("nodes [2, 3] would not elect node 1"), "{}", text(&output));
 }
+
+#[test]
+fn a_survivor_that_has_lost_data_does_not_count_as_a_voter() {
+    for voters in [&[1, 2, 3][..], FIVE] {
+        let one = node(1, &[(7, voters)], 9, 2);
+        let two = node(2, &[(7, voters)], 8, 2);
+        std::fs::write(two.path().join("lost-data"), b"").unwrap();
+        let output = seawall(&["recover", &at(&one), &at(&two), "--all-groups", "--voters", "1,2", "--yes"]);
+        assert_eq!(output.status.code(), Some(1), "{}", text(&output));
+        assert!(text(&output).contains("--group 7 --voters 1"), "{}", text(&output));
+        json(&["recover", &at(&one), &at(&two), "--group", "7", "--voters", "1", "--yes"]);
+        assert_eq!(state(one.path(), 7).conf_state.voters, [1]);
+    }
+}

@@ -189,18 +189,6 @@ pub enum Error {
         dir: PathBuf,
     },
 
-    /// This node may have voted in this term before `Log::remove_group` removed the group.
-    #[error(
-        "group {group} was removed from this node, which may have voted in term {term} before: start the node again \
-         once the group has a leader, or use a new group id"
-    )]
-    SecondVote {
-        /// The group.
-        group: u64,
-        /// The term of the refused vote.
-        term: u64,
-    },
-
     /// The state machine is ahead of the log, as after a leader's snapshot, and may be only in
     /// memory. A log that continued from there could not rebuild it at the next start.
     #[error(

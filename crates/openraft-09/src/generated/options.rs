@@ -135,7 +135,7 @@ impl LogOptions {
         let is_first_start = wal.creates();
         let wal = match self.node_id {
             Some(id) => wal.owner(id),
-            None if is_first_start => return Err(Error::NoNodeId),
+            None if self.first_start == Some(true) => return Err(Error::NoNodeId),
             None => wal,
         };
         let threads = Threads::new(wal.has_threads());

@@ -177,11 +177,6 @@ impl RawLog {
         }
     }
 
-    /// Whether the group has an entry, or has purged one.
-    pub(crate) fn has_had_entries(&self) -> Result<bool> {
-        Ok(!self.group.indexes()?.is_empty() || self.saved(PURGED)?.is_some())
-    }
-
     /// The index of the last entry, durable or not.
     pub(crate) fn last_index(&self) -> Result<u64> {
         Ok(self.group.indexes()?.end.saturating_sub(1))

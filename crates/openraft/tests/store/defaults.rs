@@ -16,7 +16,7 @@ use crate::support::version::{StateMachine, Vote, append, entry, id, read_vote, 
 const TIMEOUT: Option<Duration> = Some(Duration::from_secs(60));
 
 async fn open(disk: &SimDisk, options: LogOptions) -> (Log, GroupStore<Nodes>) {
-    let log = options.open_on(Arc::new(disk.clone())).unwrap();
+    let log = options.first_start(true).node_id(1).open_on(Arc::new(disk.clone())).unwrap();
     let store = log.group(1).await.unwrap();
     (log, store)
 }

@@ -149,7 +149,7 @@ impl RunningHost {
             self.log(group)?.allow_shrinking();
         }
         let config = if is_stream { stream_config(context) } else { node_config(context) };
-        let config = config.sync_on_request(state.is_durable());
+        let config = config.hosted(state.is_durable());
         let config = config.state_machine(applied, term, storage.conf_state());
         let stored = StoredEntries::estimate(&storage, applied);
         // A stream's own retention limits its bytes.

@@ -21,6 +21,7 @@ mod mistakes;
 mod on_demand;
 mod over_tcp;
 mod overload;
+mod own_groups;
 mod partitions;
 mod placement;
 mod quiescence;

@@ -35,6 +35,7 @@ pub struct NodeConfig {
     pub(super) transfers: TransferLimits,
     pub(super) is_restored: bool,
     pub(super) repairs: bool,
+    pub(super) is_hosted: bool,
     pub(super) syncs_on_request: bool,
     pub(super) retains_entries: bool,
     stuck_tick: Option<usize>,
@@ -90,6 +91,7 @@ impl NodeConfig {
             transfers: TransferLimits { deadline: 100, hold: HoldLimits { ticks: 1000, bytes: 1 << 30 } },
             is_restored: false,
             repairs: false,
+            is_hosted: false,
             syncs_on_request: false,
             retains_entries: false,
             stuck_tick: None,
@@ -192,13 +194,14 @@ impl NodeConfig {
         self
     }
 
-    /// For a database that is durable only when it is told to sync. With snapshots on demand,
+    /// For a host's group, whose database may be durable only when it is told to sync.
     /// [`Output::wanted_snapshot`](super::Output::wanted_snapshot) then names an index to report as
     /// durably applied. A node that [repairs](NodeConfig::repair_from_peers) also accepts a
     /// database that is older than the log's start, and fetches a peer's snapshot.
     #[doc(hidden)]
-    pub fn sync_on_request(mut self, on: bool) -> Self {
-        self.syncs_on_request = on;
+    pub fn hosted(mut self, syncs_on_request: bool) -> Self {
+        self.is_hosted = true;
+        self.syncs_on_request = syncs_on_request;
         self
     }
 

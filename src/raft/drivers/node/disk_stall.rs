@@ -59,7 +59,7 @@ impl DiskStall {
         limit > 0
             && self.ticks >= limit
             && self.is_without_progress(core)
-            && (core.in_flight() > 0 || core.storage().shared().wal().is_busy())
+            && (core.writer.in_flight() > 0 || core.storage().shared().wal().is_busy())
     }
 
     /// Advances the counter by one tick, and hands over leadership if the log is stalled.

@@ -126,7 +126,7 @@ impl Node {
     /// As [`Node::drive`].
     pub fn wait_durable(&mut self) -> NodeResult<Output> {
         self.check_log()?;
-        self.member.core.wait_for_disk().map_err(|e| self.fail(e.into()))?;
+        self.member.core.writer.wait_for_disk().map_err(|e| self.fail(e.into()))?;
         self.drive()
     }
 
@@ -135,7 +135,7 @@ impl Node {
     /// or after the next [`Node::tick`].
     #[must_use]
     pub fn in_flight(&self) -> usize {
-        self.member.core.in_flight()
+        self.member.core.writer.in_flight()
     }
 
     /// Registers a waker that is woken whenever [`Node::drive`] has new work: a batch of this node

@@ -59,7 +59,7 @@ impl Node {
     pub(super) fn check_message(&mut self, m: &Message) -> NodeResult<()> {
         self.check_log()?;
         let member = &mut self.member;
-        let guard = member.core.guard(&member.raw);
+        let guard = member.core.writer.guard(&member.raw);
         guard.check_envelope(m).map_err(NodeError::of_refusal)?;
         let max = member.config.max_entry_size;
         let mut sizes = m.entries.iter().map(|entry| (entry.data.len() + entry.context.len()) as u64);
@@ -371,7 +371,7 @@ impl Node {
         } else if self.healing.abstains(member) {
             "this node has a corrupt entry that no peer has supplied yet; campaign at another member"
         } else if member.core.is_writing_snapshot()
-            || member.core.guard(&member.raw).check_may_elect().is_err()
+            || member.core.writer.guard(&member.raw).check_may_elect().is_err()
         {
             "the log is being written; drive the node and try again"
         } else {

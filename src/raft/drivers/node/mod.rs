@@ -103,7 +103,9 @@ impl Node {
         let group = storage.id();
         config.validate(group)?;
         let config = config.clamp_to_log(storage.shared().wal());
-        let drive = claim(&config.raft, &storage).map_err(NodeError::of_start)?.streaming_snapshots();
+        let drive = claim(&config.raft, &storage, config.is_hosted)
+            .map_err(NodeError::of_start)?
+            .streaming_snapshots();
         let storage = if config.retains_entries { storage.retaining_entries() } else { storage };
         Node::start(config, &storage.fetching(), &Arc::new(drive))
     }
@@ -219,7 +221,7 @@ impl Node {
         if let Err(e) = member.core.check_log(&member.raw) {
             return Err(self.fail(e.into()));
         }
-        if let Some(last) = member.core.overwritten_end() {
+        if let Some(last) = member.core.writer.overwritten_end() {
             let found = member.storage().recovered().last_index;
             return Err(self.fail(NodeError::WrittenByOthers { group: self.group(), last, found }));
         }
@@ -261,7 +263,7 @@ impl Node {
         let error =
             NodeError::Failed { group, cause: Arc::clone(self.failed.get_or_insert(Arc::new(cause))) };
         self.proposals.fail(&error);
-        self.member.core.discard();
+        self.member.core.writer.discard();
         self.member.out = Output::of(group);
         error
     }
@@ -274,7 +276,7 @@ impl Node {
         raft.maybe_free_inflight_buffers();
         raft.read_only.read_index_queue.shrink_to_fit();
         raft.read_only.pending_read_index.shrink_to_fit();
-        self.member.core.shrink_to_fit();
+        self.member.core.writer.shrink_to_fit();
         self.backlog.shrink_to_fit();
         self.proposals.shrink_to_fit();
         self.reads.shrink_to_fit();

@@ -1,18 +1,16 @@
 //! The calls of the core that only a `Node` makes. It owns the `RawNode`, and its application
-//! reports what it has applied.
+//! reports what it has applied. It also calls the writer, whose Readys are out of its reach.
 
 use std::sync::Arc;
 
 use ::raft::RawNode;
-use ::raft::eraftpb::{ConfState, Snapshot};
+use ::raft::eraftpb::ConfState;
 
 use super::ReadyLoop;
-use super::input::guard::InputGuard;
 use super::members::{IgnoredChange, Members};
 use super::snapshots::outgoing::TransferLimits;
 use super::snapshots::transfers::Transfers;
 use super::writer::applying::Applying;
-use crate::Ticket;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::{Error, Forgotten, GroupStorage, Result, SafeStorage};
 
@@ -27,10 +25,6 @@ impl ReadyLoop {
 
     pub(in crate::raft) fn drive(&self) -> Arc<Drive> {
         Arc::clone(&self.drive)
-    }
-
-    pub(in crate::raft) fn guard<'a>(&'a self, raw: &'a Raw) -> InputGuard<'a> {
-        self.writer.guard(raw)
     }
 
     #[inline]
@@ -50,10 +44,6 @@ impl ReadyLoop {
         self.outgoing.transfers()
     }
 
-    pub(in crate::raft) fn in_flight(&self) -> usize {
-        self.writer.in_flight()
-    }
-
     /// Whether the loop has nothing to write or to wait for, not even the sync of a commit index.
     pub(in crate::raft) fn is_settled(&self, raw: &Raw) -> bool {
         self.writer.is_idle(raw)
@@ -69,17 +59,6 @@ impl ReadyLoop {
 
     pub(in crate::raft) fn is_writing_snapshot(&self) -> bool {
         self.writer.persists.is_writing_snapshot()
-    }
-
-    /// Whether committed entries are on their way to the application.
-    pub(in crate::raft) fn is_releasing_entries(&self) -> bool {
-        self.writer.is_releasing_entries()
-    }
-
-    /// The last entry that the loop has written, if something else has written entries since.
-    #[inline]
-    pub(in crate::raft) fn overwritten_end(&self) -> Option<u64> {
-        self.writer.overwritten_end()
     }
 
     /// Fails if the loop has stopped, if the group is gone, or if entries were compacted before
@@ -154,27 +133,8 @@ impl ReadyLoop {
         self.writer.persists.has_buffer_space(raw.store().group().shared().wal(), bytes)
     }
 
-    /// Hands out a snapshot of a prefix of the log, once the write with this ticket is durable.
-    pub(in crate::raft) fn restore_after(&mut self, raw: &mut Raw, ticket: Ticket, snapshot: Snapshot) {
-        self.writer.restore_after(raw, ticket, snapshot);
-    }
-
     /// Begins again with the members of such a snapshot, which hold from `index` on.
     pub(in crate::raft) fn adopt_members(&mut self, id: u64, index: u64, members: &ConfState) {
         self.writer.members.note_snapshot(id, index, members);
-    }
-
-    /// Waits until the oldest write, or else a snapshot's file, is durable.
-    pub(in crate::raft) fn wait_for_disk(&self) -> Result<()> {
-        self.writer.wait_for_disk()
-    }
-
-    /// Discards all held messages and queued work, because the node has failed.
-    pub(in crate::raft) fn discard(&mut self) {
-        self.writer.discard();
-    }
-
-    pub(in crate::raft) fn shrink_to_fit(&mut self) {
-        self.writer.shrink_to_fit();
     }
 }

@@ -53,6 +53,13 @@
 //! without this node, by a quorum that intersects every other quorum in a member that has not lost
 //! data. Its log is therefore complete, and a committed entry of its term also ends the recovery.
 //!
+//! # A leader that may be deposed
+//!
+//! A mark from the log does not tell in which terms this node took part. A leader that it had
+//! helped to replace could commit other entries with its acknowledgements. So the node acknowledges
+//! only committed entries, and its mark stays, until its leader has answered a linearizable read,
+//! which a quorum without this node has confirmed. If the others are no quorum, it cannot ask.
+//!
 //! # Catching up
 //!
 //! The node keeps following: it stores and acknowledges appends and snapshots, and those
@@ -60,15 +67,16 @@
 //! newer leader before the loss. A leader in the replicate state ignores rejections at or below
 //! `matched` (`Progress::maybe_decr_to`), so the node also rejects the next index. That switches
 //! the leader to probing, and a probe may go below `matched`. A leader that believes this node is
-//! up to date sends no appends at all, so the node answers a heartbeat that proves the loss in the
-//! same way, by rejecting the index after the commit index. Once the node knows the leader of its
-//! term, it records a vote for that leader.
+//! up to date sends no appends at all, so the node answers a heartbeat in the same way, by
+//! rejecting the index after the commit index. Once the node knows the leader of its term, it
+//! records a vote for that leader.
 
-use ::raft::eraftpb::{Message, MessageType};
+use ::raft::eraftpb::{Entry, Message, MessageType};
 use ::raft::{INVALID_ID, Raft, StateRole};
 
 use super::guards::message_to;
 use crate::raft::{Forgotten, GroupStorage, Result, SafeStorage, WriteBatch};
+use crate::util::random::random_u64;
 use crate::util::trace::event;
 
 /// The entry and the term that this member once had, according to a message.
@@ -133,6 +141,9 @@ pub(super) struct DataLoss {
     began: AppendStart,
     /// The ticks since a marked member last heard from its leader.
     silence: u64,
+    /// The context of the read that shows that the leader is not deposed, if the log had the mark.
+    question: Option<[u8; 8]>,
+    doubts_leader: bool,
     /// See `GroupStorage::earlier_term`.
     earlier_term: u64,
 }
@@ -145,9 +156,12 @@ struct AppendStart {
 }
 
 impl DataLoss {
-    pub(super) fn of(storage: &GroupStorage) -> Self {
-        let earlier_term = storage.earlier_term();
-        DataLoss { known: storage.recovered().forgotten, earlier_term, ..DataLoss::default() }
+    pub(super) fn of(storage: &GroupStorage, id: u64) -> Self {
+        let known = storage.recovered().forgotten;
+        let doubts_leader = known.is_some_and(|mark| !mark.is_final);
+        let question = doubts_leader.then(|| random_u64().to_le_bytes());
+        let earlier_term = storage.earlier_term(id);
+        DataLoss { known, question, doubts_leader, earlier_term, ..DataLoss::default() }
     }
 
     pub(super) fn known(&self) -> Option<Forgotten> {
@@ -201,12 +215,20 @@ impl DataLoss {
     pub(super) fn note_append(&mut self, append: &Message) {
         self.began = self.began.max(AppendStart { term: append.term, previous_index: append.index });
         if let Some(mark) = self.known
-            && !mark.is_final
+            && !(mark.is_final || self.doubts_leader)
             && append.term >= mark.term
         {
             let index = mark.index.max(append.commit).max(self.began.previous_index);
             self.set(Some(Forgotten { index, term: append.term, is_final: true }));
         }
+    }
+
+    /// Whether a `MsgReadIndexResp` answers this member's own question. `term` is the member's.
+    pub(super) fn take_answer(&mut self, answer: &Message, term: u64) -> bool {
+        let is_own = self.question.is_some_and(|own| answer.entries.iter().any(|read| read.data[..] == own));
+        // The leader of a later term says nothing about the one that this member follows.
+        self.doubts_leader &= !(is_own && answer.term <= term);
+        is_own
     }
 
     /// Whether the message with this proof must be dropped, because it may be for an earlier group.
@@ -233,11 +255,21 @@ impl DataLoss {
     }
 
     /// Lets some ticks pass, perhaps none, and clears the mark once the member has caught up.
+    #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
     pub(super) fn review(&mut self, raft: &mut Raft<SafeStorage>, ticks: u64) {
         // Raft would forget a silent leader only by a campaign.
         self.silence = self.silence.saturating_add(ticks);
         if self.silence >= raft.election_timeout() as u64 {
             raft.leader_id = INVALID_ID;
+        }
+        if let Some(question) =
+            self.question.filter(|_| self.doubts_leader && ticks > 0 && raft.leader_id != INVALID_ID)
+        {
+            let others = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != raft.id);
+            self.doubts_leader = raft.prs().has_quorum(&others.collect());
+            let mut read = Message { term: 0, ..message_to(raft, raft.leader_id, MessageType::MsgReadIndex) };
+            read.entries.push(Entry { data: question[..].to_owned().into(), ..Entry::default() });
+            raft.msgs.push(read);
         }
         let Some(Forgotten { index, term, is_final: true }) = self.known else { return };
         let log = &raft.raft_log;
@@ -250,14 +282,14 @@ impl DataLoss {
     }
 }
 
-/// Passes to raft the part of a message that a marked member may act on. `proof` is the message's.
+/// Passes to raft the part of a message that a marked member may act on.
 pub(super) fn step_marked(
     lost: &mut DataLoss,
     raft: &mut Raft<SafeStorage>,
     mut m: Message,
-    proof: Option<Proof>,
 ) -> ::raft::Result<()> {
     let log = &raft.raft_log;
+    let mut counted = None;
     match m.get_msg_type() {
         // To a candidate, this member appears to be down.
         _ if is_about_votes(&m) => return Ok(()),
@@ -280,6 +312,8 @@ pub(super) fn step_marked(
             m.set_entries(new.into());
         }
         MessageType::MsgHeartbeat => {
+            let awaits_append = !lost.doubts_leader && lost.known.is_some_and(|mark| !mark.is_final);
+            counted = Some(m.commit).filter(|commit| awaits_append || *commit > log.last_index());
             // Only an entry of the leader's own term shows that the two logs match.
             let matched = if log.last_term() == m.term { log.last_index() } else { log.committed };
             m.commit = m.commit.min(matched);
@@ -292,16 +326,21 @@ pub(super) fn step_marked(
     let term = m.term;
     let previous_index = m.entries.first().map(|_| m.index);
     let outcome = raft.step(m);
+    if lost.doubts_leader {
+        let committed = raft.raft_log.committed;
+        let answers = raft.msgs.iter_mut().filter(|m| m.get_msg_type() == MessageType::MsgAppendResponse);
+        answers.filter(|answer| !answer.reject).for_each(|answer| answer.index = answer.index.min(committed));
+    }
     if raft.leader_id == from && raft.term == term {
         lost.silence = 0;
-        help_leader_probe(raft, previous_index, proof);
+        help_leader_probe(raft, previous_index, counted);
     }
     outcome
 }
 
 /// Records a vote for the leader, and sends the rejections that make it probe for the end of this
-/// log. `previous_index` is that of the append which raft has just seen.
-fn help_leader_probe(raft: &mut Raft<SafeStorage>, previous_index: Option<u64>, proof: Option<Proof>) {
+/// log. `previous_index` is that of an append, and `counted` the commit index of a heartbeat.
+fn help_leader_probe(raft: &mut Raft<SafeStorage>, previous_index: Option<u64>, counted: Option<u64>) {
     if raft.vote == INVALID_ID {
         raft.vote = raft.leader_id;
     }
@@ -312,7 +351,8 @@ fn help_leader_probe(raft: &mut Raft<SafeStorage>, previous_index: Option<u64>, 
     {
         raft.msgs.push(Message { index: answer.index + 1, ..answer.clone() });
     }
-    let Some(Proof { index: counted, lost: Lost::Entries { last }, .. }) = proof else { return };
+    let Some(counted) = counted else { return };
+    let last = raft.raft_log.last_index().min(counted);
     // The rejection that the leader acts on depends on its state: `last` while it is probing,
     // `counted + 1` while it believes that this member is up to date, `counted` after a snapshot.
     for index in [last, counted + 1, counted] {

@@ -79,7 +79,7 @@ pub use self::work::Work;
 /// returns that error from then on. Drop it with its `RawNode`, remove the cause, and start both
 /// again. Other groups are not affected, unless the log is poisoned.
 pub struct ReadyLoop {
-    writer: ReadyWriter,
+    pub(in crate::raft) writer: ReadyWriter,
     /// Whether the last call found no work. After any work, a checkpoint may be due.
     is_drained: bool,
     clock: Clock,
@@ -447,7 +447,7 @@ impl ReadyLoop {
     ///
     /// A key costs no sync. It is durable no later than any entry, vote or checkpoint that is
     /// begun after this call, or once you have taken the loop's work and called
-    /// [`RaftLog::sync`](crate::raft::RaftLog::sync).
+    /// [`RaftLog::sync`](crate::raft::RaftLog::sync). Under backpressure, a drop waits for it.
     ///
     /// # Errors
     /// As [`WriteBatch::put`](crate::raft::WriteBatch::put), and

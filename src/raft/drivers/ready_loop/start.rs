@@ -74,7 +74,7 @@ impl ReadyLoop {
         storage: GroupStorage,
         logger: &Logger,
     ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
-        let drive = Arc::new(claim(config, &storage)?);
+        let drive = Arc::new(claim(config, &storage, false)?);
         if storage.snapshot_policy() == SnapshotPolicy::OnDemand {
             return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::NeedsPosition });
         }
@@ -97,7 +97,7 @@ impl ReadyLoop {
         logger: &Logger,
         position: &SnapshotMetadata,
     ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
-        let drive = Arc::new(claim(config, &storage)?);
+        let drive = Arc::new(claim(config, &storage, false)?);
         if storage.snapshot_policy() == SnapshotPolicy::Kept {
             return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::KeepsSnapshots });
         }
@@ -164,7 +164,7 @@ impl ReadyLoop {
 }
 
 /// Checks that raft may start on this group with this configuration, and claims the group.
-pub(in crate::raft) fn claim(config: &Config, storage: &GroupStorage) -> Result<Drive> {
+pub(in crate::raft) fn claim(config: &Config, storage: &GroupStorage, is_hosted: bool) -> Result<Drive> {
     storage.shared().check_opener()?;
     let group = storage.id();
     let refuse = |problem| Error::CannotStart { group, problem };
@@ -174,7 +174,7 @@ pub(in crate::raft) fn claim(config: &Config, storage: &GroupStorage) -> Result<
     }
     config.validate().map_err(|e| invalid_config(group, &e))?;
     let drive = storage.shared().drive(group).ok_or(refuse(StartProblem::AlreadyDriven))?;
-    storage.bind_member(config.id)?;
+    storage.bind_member(config.id, is_hosted)?;
     Ok(drive)
 }
 

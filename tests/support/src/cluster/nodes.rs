@@ -309,11 +309,14 @@ impl Cluster {
         let end = running.log.wal().next_lsn();
         let mut committed = Vec::new();
         for (group, replica) in &running.replicas {
-            let status = replica.driver.status();
+            let mut status = replica.driver.status();
             let storage = replica.driver.storage();
             // Under backpressure, raft's state is ahead of the log.
-            let is_unwritten = self.mix.has_threads() && storage.recovered().commit < status.commit;
-            if status.has_failed || !which.includes(*group) || is_unwritten {
+            if self.mix.has_threads() && storage.recovered().commit < status.commit {
+                status.commit = storage.recovered().commit;
+                status.is_leader = false;
+            }
+            if status.has_failed || !which.includes(*group) {
                 continue;
             }
             process.read_faults.without(|| self.oracle.check_log(id, storage))?;

@@ -60,7 +60,7 @@ impl Healing {
         let needed = if self.lacks_state { Some(handed_out) } else { first_corrupt };
         let why = if self.is_adopting() || member.raw.snap().is_some() || member.core.is_writing_snapshot() {
             "another snapshot is being installed; the node asks again if it needs one afterwards"
-        } else if member.core.is_releasing_entries() {
+        } else if member.core.writer.is_releasing_entries() {
             "earlier entries are about to be applied; the node asks again"
         } else if needed.is_none_or(|needed| meta.index < needed) {
             "the node does not need this snapshot for a repair; drop it"
@@ -119,7 +119,7 @@ impl Healing {
         if members_index > member.core.members().newest_index() {
             adopt_members(member, members_index, meta.get_conf_state())?;
         }
-        member.core.restore_after(&mut member.raw, ticket, snapshot);
+        member.core.writer.restore_after(&mut member.raw, ticket, snapshot);
         Ok(())
     }
 

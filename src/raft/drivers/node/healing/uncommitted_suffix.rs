@@ -135,7 +135,7 @@ impl Healing {
         let log = &member.raft().raft_log;
         let (corrupt, wanted) = self.overdue(log.committed).next()?;
         let has_changed = member.core.members().newest_index() > 0;
-        if member.core.guard(&member.raw).is_log_unsettled()
+        if member.core.writer.guard(&member.raw).is_log_unsettled()
             || (has_changed && !peers(member).is_subset(&wanted.replied))
         {
             return None;

@@ -234,6 +234,9 @@ impl ReadyLoop {
             }
             MessageType::MsgAppendResponse if self.outgoing.has_transfers() => note_delivery(raw, &message),
             MessageType::MsgHeartbeat => self.writer.members.removal.note_leader(&message),
+            MessageType::MsgReadIndexResp if self.writer.lost.take_answer(&message, raw.raft.term) => {
+                return Ok(None);
+            }
             MessageType::MsgTimeoutNow => {
                 self.check_may_campaign(raw, message.from)?;
                 let outcome = self.elect(raw, |raw| raw.raft.step(message))?;
@@ -278,7 +281,7 @@ impl ReadyLoop {
             let term = raw.raft.term;
             self.writer.retain_messages(raw, |message| message.term == 0 || message.term >= term);
         }
-        step_marked(&mut self.writer.lost, &mut raw.raft, message, proof)
+        step_marked(&mut self.writer.lost, &mut raw.raft, message)
     }
 
     /// Takes a marked member out of any election, including one that the application's own calls of

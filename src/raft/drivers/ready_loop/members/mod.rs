@@ -5,7 +5,7 @@
 //! the members between them cannot be computed again. So while more than one change follows the
 //! last checkpoint, the group has a [reserved key](crate::raft::store::keys::MEMBER_HISTORY) with
 //! all configurations since that checkpoint. It is written in the batch of the newest one. A member
-//! that was removed has that key too, so that a restart does not forget its [`removal`].
+//! whose [`removal`] is not confirmed has that key too, so that a restart does not forget it.
 //!
 //! ```text
 //! version u8 = 1 | for each configuration, oldest first: index varint, length varint, ConfState
@@ -170,8 +170,8 @@ impl Members {
         Some(ChangeOutcome::Applied(members))
     }
 
-    /// Keeps the changes among these committed entries for [`Members::apply_up_to`]. Returns whether
-    /// any change waits.
+    /// Keeps the changes among these entries for [`Members::apply_up_to`]. Returns whether any
+    /// change waits.
     #[inline]
     pub(in crate::raft) fn note_committed(&mut self, committed: &[Entry]) -> bool {
         for entry in committed.iter().filter(|entry| entry.get_entry_type() != EntryType::EntryNormal) {
@@ -245,10 +245,7 @@ impl Members {
         let Some((index, members)) = self.configurations.unstored() else { return Ok(()) };
         let group = storage.id();
         batch.set_conf_state(group, index, members)?;
-        if self.previous_change > checkpoint
-            || self.removal.unconfirmed().is_some()
-            || self.removal.is_confirmed()
-        {
+        if self.previous_change > checkpoint || self.removal.unconfirmed().is_some() {
             // A refusal would stop the group at this change for good.
             batch.allow_exceeding_key_limit();
             batch.put(group, MEMBER_HISTORY, &self.encode())

@@ -133,7 +133,7 @@ impl ReadyWriter {
             readys: Readys::new(storage.id(), &raw.raft),
             persists: Persists::default(),
             members: Members::load(&storage, raw.raft.id)?,
-            lost: DataLoss::of(&storage),
+            lost: DataLoss::of(&storage, raw.raft.id),
             keys: WaitingKeys::default(),
             positions: Positions::default(),
             incoming: Incoming::default(),
@@ -151,7 +151,7 @@ impl ReadyWriter {
         &self.storage
     }
 
-    pub(super) fn guard<'a>(&'a self, raw: &'a Raw) -> InputGuard<'a> {
+    pub(in crate::raft) fn guard<'a>(&'a self, raw: &'a Raw) -> InputGuard<'a> {
         InputGuard::new(&raw.raft, &self.storage, self.persists.any_log_change())
     }
 
@@ -182,7 +182,8 @@ impl ReadyWriter {
     }
 
     /// The last entry that was written, if something else has written entries since.
-    pub(super) fn overwritten_end(&self) -> Option<u64> {
+    #[inline]
+    pub(in crate::raft) fn overwritten_end(&self) -> Option<u64> {
         let end = self.readys.end_index();
         if self.storage.bounds()?.end_index == end { None } else { Some(end - 1) }
     }
@@ -216,7 +217,7 @@ impl ReadyWriter {
     }
 
     /// Discards all held messages and queued work.
-    pub(super) fn discard(&mut self) {
+    pub(in crate::raft) fn discard(&mut self) {
         self.persists.clear();
         self.persists.leave_wait_queue();
         self.work.clear();
@@ -242,7 +243,7 @@ impl ReadyWriter {
     }
 
     /// The writes that are not durable yet, and a snapshot's file that is being written.
-    pub(super) fn in_flight(&self) -> usize {
+    pub(in crate::raft) fn in_flight(&self) -> usize {
         self.persists.len() + usize::from(self.incoming.is_receiving())
     }
 
@@ -292,7 +293,7 @@ impl ReadyWriter {
         self.work.push_back(Work::Checkpoint(self.applying.applied));
     }
 
-    pub(super) fn shrink_to_fit(&mut self) {
+    pub(in crate::raft) fn shrink_to_fit(&mut self) {
         self.work.shrink_to_fit();
         self.persists.shrink_to_fit();
         self.members.shrink_to_fit();

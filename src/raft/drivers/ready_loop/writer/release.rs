@@ -134,7 +134,7 @@ impl ReadyWriter {
         }
     }
 
-    /// See [`Removal::review`](crate::raft::drivers::ready_loop::members::removal::Removal::review).
+    /// Lets some ticks pass, and hands out this member's removal once that is confirmed.
     pub(in crate::raft) fn review_removal(&mut self, raw: &mut Raw, ticks: u64) {
         self.members.removal.review(&mut raw.raft, ticks);
         if self.members.removal.is_confirmed() && raw.snap().is_none() {

@@ -298,7 +298,10 @@ impl LoopDriver {
             && (stored.term, stored.vote, stored.commit) == (hard.term, hard.vote, hard.commit)
             && raw.raft.raft_log.persisted == stored.last_index
             && storage.log().get(storage.id(), KEY).unwrap() == self.key;
-        if !is_stored || self.member.ready_loop().applied() != hard.commit {
+        let applied = self.member.ready_loop().applied();
+        // A member gets its own removal only when a leader has confirmed it.
+        let is_leaving = raw.raft.prs().get(raw.raft.id).is_none() && applied < stored.conf_state_index;
+        if !is_stored || (applied != hard.commit && !is_leaving) {
             self.complain(Kind::BrokenPromise, format!("the loop is idle, but the log has {stored:?}"));
         }
         self.check_no_request_is_overdue();
