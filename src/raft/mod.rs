@@ -93,10 +93,10 @@ pub use drivers::ready_loop::{
 pub use error::{ContentProblem, Error, Missing, Result, StartProblem};
 #[doc(inline)]
 pub use node::{
-    Applied, Apply, CorruptEntry, Driven, IncomingSnapshot, Membership, Node, NodeConfig, NodeError,
-    NodeResult, NodeStatus, OutgoingSnapshot, Output, PeerState, PeerStatus, Proposal, ProposalError,
-    ProposalId, ReadError, ReadId, RepairMessage, Role, SnapshotReceiving, SnapshotWriter, drive_all,
-    drive_all_async,
+    Applied, Apply, CorruptEntry, Driven, Driving, DrivingAll, IncomingSnapshot, Membership, Node,
+    NodeConfig, NodeError, NodeResult, NodeStatus, OutgoingSnapshot, Output, PeerState, PeerStatus, Proposal,
+    ProposalError, ProposalId, ReadError, ReadId, RepairMessage, Role, SnapshotReceiving, SnapshotWriter,
+    drive_all, drive_all_async,
 };
 pub use offline::verify::{RaftVerifyReport, verify, verify_on};
 pub use offline::view::RaftView;

@@ -7,7 +7,7 @@ use raft::{Config, StateRole};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Fate, Rng, SimDisk};
 use seawall::raft::lost_quorum::{NewMembers, Survey};
-use seawall::raft::{Error, ReadyLoop, Refusal, StartProblem};
+use seawall::raft::{Error, RaftOptions, ReadyLoop, Refusal, StartProblem};
 use seawall_test_support::raft::conf;
 
 use super::member::{Member, from_leader, logger};

@@ -77,7 +77,9 @@ impl Process {
                     messages.extend(output.messages);
                     unapplied.extend(output.apply);
                     self.is_removed |= output.removed;
-                    while let Some(apply) = unapplied.pop_front_if(|_| does_all || rng.below(3) == 0) {
+                    while (does_all || rng.below(3) == 0)
+                        && let Some(apply) = unapplied.pop_front()
+                    {
                         if let Apply::Snapshot(snapshot) = &apply {
                             *state = snapshot.data().unwrap();
                         }

@@ -339,19 +339,12 @@ impl NodeConfig {
         if self.raft.id == 0 {
             return refuse("the node id is 0, which raft reserves for \"nobody\"; ids start at 1".to_owned());
         }
-        if self.raft.heartbeat_tick == 0 {
-            return refuse("heartbeat_tick is 0, but a leader must send heartbeats".to_owned());
-        }
         let least = self.raft.heartbeat_tick.saturating_mul(10);
         if self.raft.election_tick < least {
             return refuse(format!(
                 "election_tick {} is below ten heartbeats ({least}): a slow fsync or a lost packet would start elections",
                 self.raft.election_tick
             ));
-        }
-        // Raft doubles `election_tick` for the upper bound of the random timeout.
-        if self.raft.election_tick > usize::MAX / 4 {
-            return refuse(format!("election_tick {} is out of range", self.raft.election_tick));
         }
         let limits = [
             ("max_entry_size", self.max_entry_size),
@@ -360,6 +353,7 @@ impl NodeConfig {
             ("max_apply_size", self.raft.max_committed_size_per_ready),
             ("max_unapplied_size", self.max_unapplied_size),
             ("max_inflight_messages", self.raft.max_inflight_msgs as u64),
+            ("heartbeat_tick", self.raft.heartbeat_tick as u64),
         ];
         if let Some((name, _)) = limits.iter().find(|(_, limit)| *limit == 0) {
             return refuse(format!(
@@ -378,6 +372,6 @@ impl NodeConfig {
                 self.max_unwritten_size, self.max_entry_size
             ));
         }
-        self.raft.validate().map_err(|e| NodeError::InvalidConfig { group, what: e.to_string() })
+        Ok(())
     }
 }

@@ -1,7 +1,8 @@
 //! Lets the core do a node's writes, and turns its work into the node's [`Output`].
 
-use std::future::poll_fn;
-use std::task::{Poll, Waker};
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
 
 use ::raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use ::raft::{RawNode, SnapshotStatus};
@@ -188,14 +189,8 @@ impl Node {
     /// }
     /// # }
     /// ```
-    pub fn drive_async(&mut self) -> impl Future<Output = NodeResult<Output>> + Unpin {
-        poll_fn(|cx| {
-            self.set_waker(cx.waker());
-            match self.drive() {
-                Ok(out) if out.is_empty() => Poll::Pending,
-                done => Poll::Ready(done),
-            }
-        })
+    pub fn drive_async(&mut self) -> Driving<'_> {
+        Driving { node: self }
     }
 
     /// Reports that the state machine has applied everything up to `index`. Proposals up to there
@@ -355,19 +350,51 @@ impl Node {
     }
 }
 
+/// The future returned by [`Node::drive_async`].
+#[derive(Debug)]
+#[must_use = "the node is not driven unless this is awaited"]
+pub struct Driving<'a> {
+    node: &'a mut Node,
+}
+
+impl Future for Driving<'_> {
+    type Output = NodeResult<Output>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.node.set_waker(cx.waker());
+        match self.node.drive() {
+            Ok(out) if out.is_empty() => Poll::Pending,
+            done => Poll::Ready(done),
+        }
+    }
+}
+
 /// Like [`Node::drive_async`] for any number of nodes, whose writes share batches as in
 /// [`drive_all`]. Resolves when any node has output or has failed. A failed node resolves it
 /// immediately, so leave that node out of the next call.
 ///
 /// Every wake-up drives all of the nodes.
-pub fn drive_all_async<'a>(
-    nodes: impl IntoIterator<Item = &'a mut Node>,
-) -> impl Future<Output = Driven> + Unpin {
-    let mut nodes: Vec<&mut Node> = nodes.into_iter().collect();
-    poll_fn(move |cx| {
-        nodes.iter_mut().for_each(|node| node.set_waker(cx.waker()));
-        let driven = drive_all(nodes.iter_mut().map(|node| &mut **node));
-        let is_empty = driven.outputs.is_empty() && driven.failed.is_empty();
-        if is_empty { Poll::Pending } else { Poll::Ready(driven) }
-    })
+pub fn drive_all_async<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> DrivingAll<'a> {
+    DrivingAll { nodes: nodes.into_iter().collect() }
+}
+
+/// The future returned by [`drive_all_async`].
+#[derive(Debug)]
+#[must_use = "the nodes are not driven unless this is awaited"]
+pub struct DrivingAll<'a> {
+    nodes: Vec<&'a mut Node>,
+}
+
+impl Future for DrivingAll<'_> {
+    type Output = Driven;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.nodes.iter_mut().for_each(|node| node.set_waker(cx.waker()));
+        let driven = drive_all(self.nodes.iter_mut().map(|node| &mut **node));
+        if driven.outputs.is_empty() && driven.failed.is_empty() {
+            Poll::Pending
+        } else {
+            Poll::Ready(driven)
+        }
+    }
 }

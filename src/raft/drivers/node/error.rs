@@ -290,14 +290,14 @@ impl NodeError {
     }
 
     pub(super) fn of_start(error: Error) -> NodeError {
-        match error {
-            Error::CannotStart { group, problem: StartProblem::AlreadyDriven } => {
-                NodeError::AlreadyDriven { group }
-            }
-            Error::CannotStart { group, problem: StartProblem::OtherNode { configured, owner } } => {
+        let Error::CannotStart { group, problem } = error else { return error.into() };
+        match problem {
+            StartProblem::AlreadyDriven => NodeError::AlreadyDriven { group },
+            StartProblem::InvalidConfig { why } => NodeError::InvalidConfig { group, what: why },
+            StartProblem::OtherNode { configured, owner } => {
                 NodeError::WrongDirectory { group, configured, log: Some(owner) }
             }
-            other => NodeError::Storage(other),
+            problem => Error::CannotStart { group, problem }.into(),
         }
     }
 

@@ -57,7 +57,7 @@ use crate::raft::{Error, GroupStorage, Refusal};
 
 pub use self::apply::Apply;
 pub use self::config::NodeConfig;
-pub use self::drive::{Driven, drive_all, drive_all_async};
+pub use self::drive::{Driven, Driving, DrivingAll, drive_all, drive_all_async};
 pub use self::error::{NodeError, NodeResult};
 pub use self::healing::RepairMessage;
 pub use self::output::Output;

@@ -66,26 +66,16 @@ impl Reads {
     pub(super) fn expire(&mut self, group: u64, failed: &mut Vec<(ReadId, ReadError)>) {
         if !self.open.is_empty() {
             let now = Instant::now();
-            self.fail(ReadError::TimedOut { group }, |deadline| deadline <= now, failed);
+            self.open.retain(|(context, deadline)| {
+                failed
+                    .extend((*deadline <= now).then_some((ReadId(*context), ReadError::TimedOut { group })));
+                *deadline > now
+            });
         }
     }
 
     pub(super) fn removed(&mut self, group: u64, failed: &mut Vec<(ReadId, ReadError)>) {
-        self.fail(ReadError::Removed { group }, |_| true, failed);
-    }
-
-    fn fail(
-        &mut self,
-        why: ReadError,
-        which: impl Fn(Instant) -> bool,
-        failed: &mut Vec<(ReadId, ReadError)>,
-    ) {
-        self.open.retain(|(context, deadline)| {
-            let fails = which(*deadline);
-            if fails {
-                failed.push((ReadId(*context), why));
-            }
-            !fails
-        });
+        failed
+            .extend(self.open.drain(..).map(|(context, _)| (ReadId(context), ReadError::Removed { group })));
     }
 }

@@ -41,7 +41,7 @@ impl ReadyLoop {
     }
 
     pub(in crate::raft) fn transfers(&self) -> &Transfers {
-        self.outgoing.transfers()
+        &self.outgoing.transfers
     }
 
     /// Whether the loop has nothing to write or to wait for, not even the sync of a commit index.
@@ -76,7 +76,7 @@ impl ReadyLoop {
 /// Changing it.
 impl ReadyLoop {
     pub(in crate::raft) fn set_transfer_limits(&mut self, limits: TransferLimits) {
-        self.outgoing.set_limits(limits);
+        self.outgoing.limits = Some(limits);
     }
 
     /// Leaves committed entries in the log, or hands them out again.

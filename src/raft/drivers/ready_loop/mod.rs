@@ -357,7 +357,7 @@ impl ReadyLoop {
             Work::Apply(entries) => {
                 let bytes = entries.iter().map(size_in_log).sum();
                 self.requests.count(bytes);
-                self.outgoing.count(bytes);
+                self.outgoing.transfers.count(bytes);
                 if let Some(&Entry { index, .. }) = entries.last() {
                     self.note_handed_out(raw, index);
                 }

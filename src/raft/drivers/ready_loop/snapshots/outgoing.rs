@@ -49,9 +49,9 @@ pub(in crate::raft) struct TransferLimits {
 
 #[derive(Debug, Default)]
 pub(in crate::raft) struct Outgoing {
-    transfers: Transfers,
+    pub(in crate::raft) transfers: Transfers,
     /// Without them, the limits follow from the election timeout and the checkpoint interval.
-    limits: Option<TransferLimits>,
+    pub(in crate::raft) limits: Option<TransferLimits>,
     /// The value of `Providers::sender_activity` that was last seen.
     sender_activity: u64,
 }
@@ -94,14 +94,6 @@ pub(in crate::raft) fn note_delivery(raw: &mut RawNode<SafeStorage>, response: &
 }
 
 impl Outgoing {
-    pub(in crate::raft) fn set_limits(&mut self, limits: TransferLimits) {
-        self.limits = Some(limits);
-    }
-
-    pub(in crate::raft) fn transfers(&self) -> &Transfers {
-        &self.transfers
-    }
-
     fn hold_limits(&self, interval: u64) -> HoldLimits {
         match self.limits {
             Some(limits) => limits.hold,
@@ -154,11 +146,6 @@ impl Outgoing {
 
     pub(in crate::raft) fn has_transfers(&self) -> bool {
         !self.transfers.is_idle()
-    }
-
-    /// Counts bytes of applied entries.
-    pub(in crate::raft) fn count(&mut self, bytes: u64) {
-        self.transfers.count(bytes);
     }
 
     /// Lets some ticks pass, and reports the snapshots that seem to be lost.
