@@ -17,6 +17,8 @@ mod dropped;
 #[path = "../../../openraft/tests/store/first_start.rs"]
 mod first_start;
 mod guide;
+#[path = "../../../openraft/tests/store/lost_data.rs"]
+mod lost_data;
 #[path = "../../../openraft/tests/store/migrate.rs"]
 mod migrate;
 mod peers;

@@ -1,8 +1,7 @@
-//! The store refuses a group that may have lost data, and a second vote after a removal.
+//! Which groups the store refuses after a repair. `lost_data.rs` has the search over all losses.
 
 use std::sync::Arc;
 
-use openraft::storage::RaftLogStorage as _;
 use seawall::Options;
 use seawall::groups::repair::DropPlan;
 use seawall::io::Disk;
@@ -12,7 +11,6 @@ use seawall_openraft::{Error, Log};
 
 use crate::copy::{copy, open, other};
 use crate::support::Nodes;
-use crate::support::version::Vote;
 
 /// A log with a corrupt entry in group 1, after group 3 and before group 2 was created.
 async fn corrupt() -> SimDisk {
@@ -76,29 +74,4 @@ async fn the_groups_that_a_truncation_shortens_or_discards_are_refused() {
     for group in 1..=4 {
         assert_eq!(is_refused(&log, group).await, group != 4, "group {group}");
     }
-}
-
-#[tokio::test]
-async fn a_backup_is_refused_even_after_its_group_is_removed() {
-    let log = open(&SimDisk::new()).unwrap();
-    drop(other(&log).await);
-    let dir = tempfile::tempdir().unwrap();
-    log.group_log().backup(dir.path()).unwrap();
-    assert!(!is_refused(&log, 1).await);
-
-    let restored = Log::open(dir.path()).unwrap();
-    assert!(is_refused(&restored, 1).await);
-    restored.remove_group(1).await.unwrap();
-    assert!(is_refused(&restored, 1).await);
-}
-
-#[tokio::test]
-async fn a_removed_group_casts_no_second_vote_but_can_be_founded_again() {
-    let log = open(&SimDisk::new()).unwrap();
-    log.group::<Nodes>(1).await.unwrap().save_vote(&Vote::new(5, 3)).await.unwrap();
-    log.remove_group(1).await.unwrap();
-    let mut store = log.group::<Nodes>(1).await.unwrap();
-    let refused = store.save_vote(&Vote::new(5, 2)).await.unwrap_err();
-    assert!(refused.to_string().contains("may have voted in term 5"), "{refused}");
-    store.save_vote(&Vote::new(1, 2)).await.unwrap();
 }

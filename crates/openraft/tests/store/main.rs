@@ -14,6 +14,7 @@ mod dropped;
 mod encodings;
 mod first_start;
 mod golden_files;
+mod lost_data;
 mod migrate;
 mod peers;
 mod restored_leader;
