@@ -6,8 +6,8 @@
 //! | is founded with this member | above the earlier term |
 //! | joins, or begins after an entry | without that term, or it would ignore a leader with a lower one |
 //!
-//! A joining member therefore relies on its driver not to vote at or below
-//! [`GroupStorage::earlier_term`].
+//! A joining member therefore relies on its driver, which moves above
+//! [`GroupStorage::earlier_term`], and tells such a leader of that.
 
 use ::raft::eraftpb::ConfState;
 

@@ -431,3 +431,29 @@ fn a_torn_write_that_resembles_a_flipped_bit_marks_nothing() {
     }
     assert!(crashes > 20, "{crashes}");
 }
+
+/// The new group begins in the term of the removed one, with the same leader.
+#[test]
+fn a_member_that_joins_moves_its_new_group_above_the_terms_of_the_removed_one() {
+    let mut earlier = on(&SimDisk::new(), 2, &[1, 2, 3]);
+    earlier.step(Message { commit: 0, ..heartbeat(1, 2, 1) }).unwrap();
+    earlier.run();
+    let log = earlier.storage().log();
+    drop(earlier);
+    log.remove_group(GROUP).unwrap();
+    let mut members = [on(&SimDisk::new(), 1, &[1]), Member::on(2, &log, &conf(&[]))];
+    members[0].lead();
+    members[0].commit(b"x");
+    members[0].add_learner(2);
+    pass(&mut members, 5 * TIMEOUT);
+    assert_eq!(members[1].state, b"x");
+
+    members[0].commit(b"y");
+    members[0].outbox.retain(|append| !append.entries.is_empty());
+    let append = members[0].outbox.remove(0);
+    let commit = append.index + 1;
+    members[1].step(append).unwrap();
+    members[1].step(Message { commit, ..heartbeat(1, 2, 1) }).unwrap();
+    members[1].run();
+    assert_eq!(members[1].state, b"x");
+}

@@ -248,7 +248,8 @@ impl Log {
     }
 
     /// Durably removes a group with all its data, including its snapshot. Its `Raft` must have been
-    /// shut down. The id can be reused. The log keeps a tombstone with the group's last term.
+    /// shut down. A new group can reuse the id, at a [first start](Log::first_start). This node may
+    /// rejoin the same group only under a new node id, because it has forgotten its votes.
     ///
     /// # Errors
     /// [`Error::InUse`]; [`Error::Log`] with `NoSuchGroup`, or when the log fails.

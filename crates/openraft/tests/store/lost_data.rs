@@ -136,25 +136,18 @@ fn check_refused(mut disk: SimDisk, acknowledged: u64, rng: &mut Rng) {
     assert!(last.is_none_or(|last| last.index + 1 < acknowledged), "the way has lost nothing");
 }
 
-/// A new group with the same id casts no second vote in `term`, but can be founded or joined.
-fn check_new_group(way: Way, mut disk: SimDisk, term: u64, rng: &mut Rng) {
-    for _ in 0..2 {
-        let log = restart(&mut disk, rng);
-        let refused = block_on(store(&log.first_start()).unwrap().save_vote(&Vote::new(term, OTHER)));
-        assert!(refused.unwrap_err().to_string().contains(&format!("may have voted in term {term}")));
-    }
+/// Only a declared first start creates the group again.
+fn check_new_group(mut disk: SimDisk, rng: &mut Rng) {
+    assert!(matches!(store(&restart(&mut disk, rng)), Err(Error::NoGroup { .. })));
     let log = restart(&mut disk, rng);
-    let vote =
-        if way == Way::RemovedThenFounded { Vote::new(1, OTHER) } else { Vote::new_committed(2, OTHER) };
-    block_on(store(&log.first_start()).unwrap().save_vote(&vote)).unwrap();
+    block_on(store(&log.first_start()).unwrap().save_vote(&Vote::new(1, OTHER))).unwrap();
 }
 
 #[test]
 fn the_store_refuses_a_group_that_lost_data() {
     search(|way, rng| {
-        // Term 1 is exempt from the rule on second votes, because each new group elects in it.
         let mut follower =
-            Follower { term: 2 + rng.below(5), rng: Rng::new(rng.draw()), log: None, entries: 0 };
+            Follower { term: 1 + rng.below(5), rng: Rng::new(rng.draw()), log: None, entries: 0 };
         let disk = lose(way, &mut follower, rng);
         match way {
             // The store sees no messages.
@@ -169,9 +162,7 @@ fn the_store_refuses_a_group_that_lost_data() {
                 let refused = LogOptions::new().node_id(VICTIM).wal(wal()).open_on(on(&disk)).unwrap_err();
                 assert!(refused.to_string().contains("belongs to owner 3"), "{refused}");
             }
-            Way::RemovedThenFounded | Way::RemovedThenJoined => {
-                check_new_group(way, disk, follower.term, rng)
-            }
+            Way::RemovedThenFounded | Way::RemovedThenJoined => check_new_group(disk, rng),
             _ => check_refused(disk, follower.entries, rng),
         }
     });

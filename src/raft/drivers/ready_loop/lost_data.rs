@@ -40,8 +40,8 @@
 //!   that term. (A `MsgAppendResponse` with index 0 proves nothing, because it is also the reply to
 //!   a stale leader.)
 //!
-//! A lagging leader, a mismatched append, or a higher term alone proves nothing. Nor does a message
-//! in a term of an earlier group with this id, which may have been sent to that group.
+//! A lagging leader, a mismatched append, or a higher term alone proves nothing. Nor does a late
+//! message of an earlier group with this id. The member starts above the terms of that group.
 //!
 //! # The index to recover
 //!
@@ -231,25 +231,16 @@ impl DataLoss {
         is_own
     }
 
-    /// Whether the message with this proof must be dropped, because it may be for an earlier group.
-    pub(super) fn is_of_earlier_group(&self, proof: Proof) -> bool {
-        !self.is_marked() && proof.term <= self.earlier_term
+    /// Whether a message of a lower term than the member's may have been sent to an earlier group.
+    #[inline]
+    pub(super) fn is_of_earlier_group(&self, m: &Message, term: u64) -> bool {
+        m.term <= self.earlier_term && m.term < term && !self.is_marked()
     }
 
-    /// Withdraws a vote in a term in which this member may have voted in an earlier group, and
-    /// moves above those terms. It precedes each Ready, so it sees direct calls of raft too.
-    #[inline]
-    pub(super) fn withdraw_second_vote(&self, raft: &mut Raft<SafeStorage>) {
-        if self.earlier_term == 0 {
-            return;
-        }
-        let count = raft.msgs.len();
-        raft.msgs.retain(|m| {
-            let is_vote =
-                matches!(m.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestVoteResponse);
-            !is_vote || m.reject || m.term > self.earlier_term
-        });
-        if raft.msgs.len() < count && raft.term <= self.earlier_term {
+    /// Moves above the terms in which this member may have voted in an earlier group. A marked one
+    /// votes in none of them, and could not help to elect the leader that its term would depose.
+    pub(super) fn leave_earlier_terms(&self, raft: &mut Raft<SafeStorage>) {
+        if self.earlier_term >= raft.term.max(1) && !self.is_marked() {
             raft.become_follower(self.earlier_term.saturating_add(1), INVALID_ID);
         }
     }
@@ -293,10 +284,8 @@ pub(super) fn step_marked(
     match m.get_msg_type() {
         // To a candidate, this member appears to be down.
         _ if is_about_votes(&m) => return Ok(()),
-        // By default raft tells a leader of its later term only by a campaign.
         MessageType::MsgAppend | MessageType::MsgHeartbeat if m.term < raft.term => {
-            let answer = message_to(raft, m.from, MessageType::MsgAppendResponse);
-            raft.msgs.push(answer);
+            tell_term(raft, m.from);
             return Ok(());
         }
         MessageType::MsgAppend => {
@@ -336,6 +325,13 @@ pub(super) fn step_marked(
         help_leader_probe(raft, previous_index, counted);
     }
     outcome
+}
+
+/// By default raft tells a leader of its later term only by a campaign.
+#[cold]
+pub(super) fn tell_term(raft: &mut Raft<SafeStorage>, leader: u64) {
+    let answer = message_to(raft, leader, MessageType::MsgAppendResponse);
+    raft.msgs.push(answer);
 }
 
 /// Records a vote for the leader, and sends the rejections that make it probe for the end of this

@@ -11,7 +11,7 @@ use ::raft::{INVALID_ID, RawNode, StateRole, StorageError};
 use self::changes::{ChangeProblem, check_change, forget_dropped_change};
 use self::refusal::Refusal;
 use super::ReadyLoop;
-use super::lost_data::{Proof, find_proof, is_about_votes, step_marked};
+use super::lost_data::{Proof, find_proof, is_about_votes, step_marked, tell_term};
 use super::members::{joining, removal};
 use super::snapshots::incoming::{self, Admitted};
 use super::snapshots::outgoing::note_delivery;
@@ -228,6 +228,12 @@ impl ReadyLoop {
         message: Message,
     ) -> Result<Option<Proof>, Refusal> {
         match message.get_msg_type() {
+            MessageType::MsgAppend | MessageType::MsgHeartbeat
+                if self.writer.lost.is_of_earlier_group(&message, raw.raft.term) =>
+            {
+                tell_term(&mut raw.raft, message.from);
+                return Ok(None);
+            }
             MessageType::MsgAppend if message.term >= raw.raft.term => {
                 self.writer.lost.note_append(&message);
                 self.writer.members.removal.note_leader(&message);
@@ -252,9 +258,6 @@ impl ReadyLoop {
         }
         self.clock.count(&raw.raft);
         let proof = find_proof(&raw.raft, &message);
-        if proof.is_some_and(|proof| self.writer.lost.is_of_earlier_group(proof)) {
-            return Ok(None);
-        }
         let outcome = if proof.is_none() && !self.writer.lost.is_marked() {
             // `RawNode::step` would only repeat the checks for a local type and an unknown peer.
             raw.raft.step(message)

@@ -141,6 +141,7 @@ impl ReadyWriter {
             failed: None,
             storage,
         };
+        writer.lost.leave_earlier_terms(&mut raw.raft);
         writer.members.note_committed(changes);
         writer.members.apply_up_to(raw, u64::MAX);
         writer.write_bookkeeping_now()?;
@@ -449,7 +450,6 @@ impl ReadyWriter {
             }
         }
         joining::drop_log_without_members(&mut raw.raft);
-        self.lost.withdraw_second_vote(&mut raw.raft);
         if !self.takes_committed() {
             reads = CommittedReads::None;
         } else if self.has_work() || self.compacted_to().is_some() {
