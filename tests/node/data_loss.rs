@@ -304,7 +304,13 @@ fn evidence_of_lost_term() {
         three.settle();
         three.restart();
         assert!(three.node().status().forgotten.is_some(), "{kind:?}");
-        // A leader's next append sets the index that the node must reach.
+        // Once a quorum has confirmed the leader, its next append sets the index to reach.
+        three.node().step(append(told, 0)).unwrap();
+        three.node().tick().unwrap();
+        let read = three.settle().pop().unwrap();
+        assert!(three.node().status().forgotten.is_some(), "{kind:?}");
+        let answer = Message { entries: read.entries, ..message(MessageType::MsgReadIndexResp, 1, 3, told) };
+        three.node().step(answer).unwrap();
         three.node().step(append(told, 0)).unwrap();
         three.settle();
         assert_eq!(three.node().status().forgotten.map(|f| f.index), None, "{kind:?}");

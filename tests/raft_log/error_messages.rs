@@ -93,14 +93,16 @@ fn misused_ready_loops() -> Vec<Met> {
         raw.campaign().unwrap();
         (raw, ready_loop)
     });
+    node.log().create_group(10, conf(&[1])).unwrap();
+    drop(start(10, 1).unwrap());
     raw_8.propose(vec![], vec![0; 101]).unwrap();
     let taken = raw_9.ready();
     raw_9.advance(taken);
     raw_9.propose(vec![], vec![0]).unwrap();
     vec![
         met(
-            start(7, 2).map(drop).unwrap_err(),
-            "group 7 cannot be started: this member's id is 2, but the data belongs to member 1: check the id and \
+            start(10, 2).map(drop).unwrap_err(),
+            "group 10 cannot be started: this member's id is 2, but the data belongs to member 1: check the id and \
              the directory. A member must not start on a copy of another member's directory",
         ),
         met(

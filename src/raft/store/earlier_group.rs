@@ -25,9 +25,7 @@ pub(super) fn initial_state(
 ) -> Fixed {
     let GroupTombstone { term, has_lost_data, .. } = earlier;
     if has_lost_data {
-        // Only a leader of that term can end the mark, so the member moves to it.
-        let hard = Hard { term: term.max(new.hard.term), ..new.hard };
-        return Fixed { hard, forgotten: Some(Forgotten::at_least(0, term)), ..new };
+        return Fixed { forgotten: Some(Forgotten::at_least(0, term)), ..new };
     }
     if term == 0 || new.applied.index > 0 {
         return new;

@@ -131,6 +131,8 @@ pub(crate) struct Member {
     /// The node started below the state machine's applied index. It rereads the entries in between,
     /// and applies their membership changes without reporting them in its output.
     is_rereading: bool,
+    /// The index of the members with which the node started.
+    first_members_index: u64,
     /// The node has failed in a shortage, and is started again from this tick on.
     restart_at: Option<u64>,
     pause: NodePause,
@@ -152,6 +154,7 @@ impl Member {
         let mut member = Box::new(Member {
             gauges: Gauges::new(network.context().metrics.group(node.group())),
             is_rereading: node.status().applied < applied.index,
+            first_members_index: node.conf_state_index(),
             outbox: Outbox::new(Arc::clone(&network), node.group(), identity.stamps()),
             identity,
             identity_actions,

@@ -230,8 +230,9 @@ impl Member {
         if let Some(output) = output {
             self.act_on(output, clock);
         }
-        // Its peers drop a former member's Raft messages, so it has to ask them as a host.
-        if self.node.is_leaving() {
+        // Its peers drop a former member's Raft messages, so it has to ask them as a host. One that
+        // was opened after its removal waits to be added again.
+        if self.node.is_leaving() && self.node.conf_state_index() > self.first_members_index {
             self.tell_identity(IdentityEvent::RemovalApplied);
         }
         self.confirm_pause();

@@ -238,10 +238,12 @@ impl DataLoss {
     }
 
     /// Moves above the terms in which this member may have voted in an earlier group. A marked one
-    /// votes in none of them, and could not help to elect the leader that its term would depose.
+    /// moves only to its mark's term, because it could not help to replace a leader of that term.
     pub(super) fn leave_earlier_terms(&self, raft: &mut Raft<SafeStorage>) {
-        if self.earlier_term >= raft.term.max(1) && !self.is_marked() {
-            raft.become_follower(self.earlier_term.saturating_add(1), INVALID_ID);
+        let above_earlier = self.earlier_term.saturating_add(u64::from(self.earlier_term > 0));
+        let term = self.known.map_or(above_earlier, |mark| mark.term);
+        if term > raft.term {
+            raft.become_follower(term, INVALID_ID);
         }
     }
 
