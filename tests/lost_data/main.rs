@@ -265,7 +265,10 @@ impl<D: Driver> Cluster<D> {
             self.restart_victim();
         }
         self.cut_off = None;
-        let leader = self.commit("with all members");
+        // The victim asks for the confirmation of its leader at a tick.
+        self.commit("with all members");
+        self.pass(TIMEOUT);
+        let leader = self.commit("without a mark");
         assert!(!self.is_marked(), "the mark does not end");
         for (id, member) in &self.running {
             assert!(self.committed.keys().eq(member.commands.keys()), "member {id} lacks a command");

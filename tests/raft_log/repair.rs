@@ -707,10 +707,18 @@ fn a_dropped_group_has_lost_data_when_it_is_created_again() {
     corrupt_entry(&mut files, 2, 20);
     let disk = disk_of(&files);
     assert_eq!(drop_groups(&disk), [2]);
-    let log = open(&disk.crash(CrashStyle::LoseAll)).unwrap();
-    let has_lost_data = |id| log.create_group(id, conf(&[1, 2])).unwrap().recovered().forgotten.is_some();
-    assert!(has_lost_data(2));
-    assert!(!has_lost_data(9));
+    for is_of_host in [false, true] {
+        let disk = disk.crash(CrashStyle::LoseAll);
+        if is_of_host {
+            disk.subdir("replica").unwrap();
+        }
+        let log = open(&disk).unwrap();
+        let has_lost_data = |id| log.create_group(id, conf(&[1, 2])).unwrap().recovered().forgotten.is_some();
+        assert!(has_lost_data(2));
+        assert!(!has_lost_data(9));
+        log.remove_group(2).unwrap();
+        assert_eq!(log.create_hosted_group(2).unwrap().recovered().forgotten, None);
+    }
 }
 
 #[test]

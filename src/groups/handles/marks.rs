@@ -66,16 +66,16 @@ impl GroupLog {
                 self.submit_if_large(&mut batch)?;
             }
         }
-        if is_of_host {
-            return self.commit_marks(batch);
-        }
         for (&id, &term) in lost.groups.iter().filter(|(id, _)| self.group(**id).is_none()) {
             let term = self.tombstone(id)?.term.max(term);
             batch.put_tombstone(id, GroupTombstone { term, member: 0, has_lost_data: true })?;
             self.submit_if_large(&mut batch)?;
         }
         self.commit_marks(batch)?;
-        Ok(LostData::clear(&**disk, self.wal().durable_lsn())?)
+        if !is_of_host {
+            LostData::clear(&**disk, self.wal().durable_lsn())?;
+        }
+        Ok(())
     }
 
     /// Accepts a loss of data in the `chosen` Raft groups, as `seawall recover --restored` does, so

@@ -67,8 +67,7 @@ impl GroupSteps {
         let cx = Context { view: &view, sources: &sources, gaps: &gaps, corrupt: &corrupt };
         let adopted = adopt_lost_groups(&mut remains, protocol, cx);
         // A host's replicas take new ids instead, and no restricted repair truncates a group.
-        let is_of_host = diagnosis.is_of_host()?;
-        let marks_groups = request.only.is_none() && !is_of_host;
+        let marks_groups = request.only.is_none() && !diagnosis.is_of_host()?;
         let mut drafts = Vec::new();
         for (id, group) in remains.groups {
             let mut draft = Draft::of(id, group, cx)?;
@@ -95,11 +94,7 @@ impl GroupSteps {
             }
         };
         Ok(GroupSteps {
-            tombstones: if is_of_host {
-                BTreeMap::new()
-            } else {
-                tombstones(&drafts, protocol, &remains.log_keys)?
-            },
+            tombstones: tombstones(&drafts, protocol, &remains.log_keys)?,
             drafts,
             outlines,
             log_key_outline: KeyOutline::of(&remains.log_keys, remains.log_keys_below),

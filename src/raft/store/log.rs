@@ -432,6 +432,18 @@ impl RaftLog {
         Ok(log)
     }
 
+    /// Creates an empty group for a host, whose new replica id takes the place of a mark.
+    ///
+    /// # Errors
+    /// As [`RaftLog::create_group`].
+    #[doc(hidden)]
+    pub fn create_hosted_group(&self, id: u64) -> Result<GroupStorage> {
+        if self.shared.log().tombstone(id)?.has_lost_data {
+            self.unmark(|group| group == id)?;
+        }
+        self.create_group(id, ConfState::default())
+    }
+
     /// Accepts a loss of data: see [`GroupLog::unmark`](crate::groups::GroupLog::unmark).
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::{ConfChangeType, Message, MessageType};
 use raft::{Config, StateRole};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Fate, Rng, SimDisk};
@@ -359,15 +359,47 @@ fn a_restored_member_does_not_help_a_deposed_leader_to_commit() {
 
 #[test]
 fn the_mark_of_a_restored_member_ends_in_an_idle_group() {
-    for voters in [&[1, 2][..], &[1, 2, 3]] {
+    for (voters, compacting) in
+        [&[1, 2][..], &[1, 2, 3]].into_iter().flat_map(|ids| [0, 1, 2].map(|n| (ids, n)))
+    {
         let mut members: Vec<Member> = voters.iter().map(|id| on(&SimDisk::new(), *id, voters)).collect();
         members[0].lead();
         pass(&mut members, TIMEOUT);
+        for member in &mut members[..compacting] {
+            member.ready_loop.checkpoint(&member.raw, 1, b"state", 0).unwrap();
+        }
+        members[0].raw.report_unreachable(2);
         members[1] = on(&restored(&members[1]), 2, &[]);
         assert!(is_marked(&members[1]));
-        pass(&mut members, TIMEOUT);
-        assert!(!is_marked(&members[1]), "{voters:?}");
+        let sent = pass(&mut members, TIMEOUT);
+        assert!(!is_marked(&members[1]), "{voters:?}, {compacting}");
+        assert!(sent.iter().all(|message| message.get_msg_type() != MessageType::MsgSnapshot));
     }
+}
+
+/// By the members in the backup, nobody could have replaced the leader.
+#[test]
+fn a_backup_from_a_time_with_two_voters_does_not_help_a_deposed_leader() {
+    let mut members = [1, 2, 3].map(|id| on(&SimDisk::new(), id, &[1, 2]));
+    members.iter_mut().for_each(|member| member.saves_checkpoints = false);
+    members[0].lead();
+    pass(&mut members, 1);
+    let backup = restored(&members[1]);
+    members[0].propose_change(ConfChangeType::AddNode, 3);
+    pass(&mut members, 4);
+    members[2].lead();
+    pass(&mut members[1..], 1);
+    members[2].commit(b"b");
+    pass(&mut members[1..], 1);
+    assert_eq!(members[2].state, b"b");
+
+    members[1] = on(&backup, 2, &[]);
+    members[1].step(Message { commit: 1, ..heartbeat(1, 2, 1) }).unwrap();
+    members[1].raw.tick();
+    members[1].run();
+    members[0].commit(b"c");
+    pass(&mut members[..2], 5 * TIMEOUT);
+    assert!(members[0].state.is_empty() && is_marked(&members[1]));
 }
 
 #[test]

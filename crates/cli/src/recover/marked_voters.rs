@@ -15,7 +15,7 @@ pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &mut [Decision<'
     for dir in &args.dirs {
         let disk = open(dir)?;
         // A host takes new replica ids instead.
-        if LostData::is_of_host(&*disk)? || args.restored {
+        if LostData::is_of_host(&*disk)? {
             return Ok(());
         }
         will_be_marked.push(LostData::is_set(&*disk)?);

@@ -23,11 +23,12 @@ const WARNING: &str = "THESE GROUPS WILL VOTE WITH THE DATA THAT THEY HAVE. Besi
 pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     for dir in &args.dirs {
         let disk = open(dir)?;
-        // A host that has taken new replica ids cannot return to the old ones.
-        if LostData::is_of_host(&*disk)? && !(args.all_groups && LostData::awaits_host(&*disk)?) {
+        // A host that has taken new replica ids cannot return to the old ones. The application's
+        // own groups in its log can then be named.
+        if LostData::is_of_host(&*disk)? && args.all_groups != LostData::awaits_host(&*disk)? {
             return Err(Failure::Undone(format!(
                 "{} is a host's of seawall-replica: name its voters with --voters. Only between a repair and the \
-                 next start is --all-groups enough",
+                 next start is --all-groups enough. After that start, --group selects your own groups in its log",
                 dir.display()
             )));
         }
@@ -62,6 +63,7 @@ fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure>
         let disk = log.wal().disk();
         if LostData::awaits_host(&**disk)? {
             LostData::clear(&**disk, log.wal().durable_lsn())?;
+            log.unmark(chosen)?;
             unmarked = log.groups();
         } else {
             unmarked = log.unmark(chosen)?;

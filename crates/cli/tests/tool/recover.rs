@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
-use seawall::raft::{RaftLog, RaftOptions, Recovered};
+use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions, Recovered};
 use seawall_test_support::golden;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -489,5 +489,23 @@ fn a_survivor_that_has_lost_data_does_not_count_as_a_voter() {
         assert!(text(&output).contains("--group 7 --voters 1"), "{}", text(&output));
         json(&["recover", &at(&one), &at(&two), "--group", "7", "--voters", "1", "--yes"]);
         assert_eq!(state(one.path(), 7).conf_state.voters, [1]);
+    }
+}
+
+#[test]
+fn the_applications_only_voter_in_the_log_of_a_host_is_unmarked() {
+    let one = node(1, &[(7, &[1])], 9, 2);
+    let start =
+        || Node::new(NodeConfig::new(1), RaftLog::open(one.path()).unwrap().group(7).unwrap()).map(drop);
+    start().unwrap();
+    std::fs::create_dir(one.path().join("replica")).unwrap();
+    for (has_host_started, selection) in [(false, &["--all-groups"][..]), (true, &["--group", "7"])] {
+        std::fs::write(one.path().join("lost-data"), b"").unwrap();
+        start().unwrap_err();
+        if has_host_started {
+            std::fs::remove_file(one.path().join("lost-data")).unwrap();
+        }
+        json(&[&["recover", &at(&one), "--restored", "--yes"], selection].concat());
+        start().unwrap();
     }
 }

@@ -5,7 +5,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::raft::raft::eraftpb::ConfState;
 use seawall::raft::{GroupStorage, RaftLog};
 
 use crate::api::drain;
@@ -307,5 +306,5 @@ fn storage_of(runtime: &RunningHost, log: &RaftLog, group: u64) -> Result<GroupS
         return Ok(storage);
     }
     runtime.end_reservation(group)?;
-    Ok(log.create_group(group, ConfState::default())?)
+    Ok(log.create_hosted_group(group)?)
 }

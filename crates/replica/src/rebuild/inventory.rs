@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use seawall::io::Disk;
 use seawall::raft::RaftLog;
-use seawall::raft::raft::eraftpb::ConfState;
 
 use super::error::NotRebuilt;
 use super::inventory_file::{InventoryFile, ListedGroup, Phase};
@@ -99,7 +98,7 @@ impl Inventory {
         let groups: Vec<u64> = self.file.get(|contents| contents.groups.keys().copied().collect());
         for id in groups {
             if log.group(id).is_none() {
-                log.create_group(id, ConfState::default())?;
+                log.create_hosted_group(id)?;
             }
             self.change(id, |group| group.is_rebuilt = true);
         }

@@ -52,7 +52,7 @@ impl Apply {
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     outstanding: VecDeque<Outstanding>,
-    bytes: u64,
+    pub(super) bytes: u64,
 }
 
 /// The last index and the size of an [`Apply`].
@@ -79,10 +79,6 @@ impl Backlog {
             self.bytes -= done.bytes;
             self.outstanding.pop_front();
         }
-    }
-
-    pub(super) fn bytes(&self) -> u64 {
-        self.bytes
     }
 
     pub(super) fn shrink_to_fit(&mut self) {

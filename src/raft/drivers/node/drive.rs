@@ -288,7 +288,7 @@ impl Node {
     }
 
     fn pause_if_behind(&mut self) {
-        let is_behind = self.backlog.bytes() > self.member.config.max_unapplied_size;
+        let is_behind = self.backlog.bytes > self.member.config.max_unapplied_size;
         self.member.core.pause_applying(is_behind || self.healing.lacks_state());
     }
 

@@ -58,7 +58,8 @@
 //! A mark from the log does not tell in which terms this node took part. A leader that it had
 //! helped to replace could commit other entries with its acknowledgements. So the node acknowledges
 //! only committed entries, and its mark stays, until its leader has answered a linearizable read,
-//! which a quorum without this node has confirmed. If the others are no quorum, it cannot ask.
+//! which a quorum without this node has confirmed. If the others are no quorum, as of all entries
+//! that the leader has committed, none can have replaced that leader without it.
 //!
 //! # Catching up
 //!
@@ -68,8 +69,7 @@
 //! `matched` (`Progress::maybe_decr_to`), so the node also rejects the next index. That switches
 //! the leader to probing, and a probe may go below `matched`. A leader that believes this node is
 //! up to date sends no appends at all, so the node answers a heartbeat in the same way, by
-//! rejecting the index after the commit index. Once the node knows the leader of its term, it
-//! records a vote for that leader.
+//! rejecting the index after the commit index. It records a vote for the leader of its term.
 
 use ::raft::eraftpb::{Entry, Message, MessageType};
 use ::raft::{INVALID_ID, Raft, StateRole};
@@ -212,12 +212,13 @@ impl DataLoss {
 
     /// Notes an append of the present term or a later one, which makes the index to recover final.
     #[inline(always)]
-    pub(super) fn note_append(&mut self, append: &Message) {
+    pub(super) fn note_append(&mut self, raft: &Raft<SafeStorage>, append: &Message) {
         self.began = self.began.max(AppendStart { term: append.term, previous_index: append.index });
-        if let Some(mark) = self.known
-            && !(mark.is_final || self.doubts_leader)
-            && append.term >= mark.term
-        {
+        let Some(mark) = self.known.filter(|mark| !mark.is_final && append.term >= mark.term) else { return };
+        let others = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != raft.id);
+        self.doubts_leader &=
+            raft.raft_log.applied < append.commit || raft.prs().has_quorum(&others.collect());
+        if !self.doubts_leader {
             let index = mark.index.max(append.commit).max(self.began.previous_index);
             self.set(Some(Forgotten { index, term: append.term, is_final: true }));
         }
@@ -258,8 +259,6 @@ impl DataLoss {
         if let Some(question) =
             self.question.filter(|_| self.doubts_leader && ticks > 0 && raft.leader_id != INVALID_ID)
         {
-            let others = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != raft.id);
-            self.doubts_leader = raft.prs().has_quorum(&others.collect());
             let mut read = Message { term: 0, ..message_to(raft, raft.leader_id, MessageType::MsgReadIndex) };
             read.entries.push(Entry { data: question[..].to_owned().into(), ..Entry::default() });
             raft.msgs.push(read);
@@ -303,7 +302,7 @@ pub(super) fn step_marked(
             m.set_entries(new.into());
         }
         MessageType::MsgHeartbeat => {
-            let awaits_append = !lost.doubts_leader && lost.known.is_some_and(|mark| !mark.is_final);
+            let awaits_append = lost.known.is_some_and(|mark| !mark.is_final);
             counted = Some(m.commit).filter(|commit| awaits_append || *commit > log.last_index());
             // Only an entry of the leader's own term shows that the two logs match.
             let matched = if log.last_term() == m.term { log.last_index() } else { log.committed };
@@ -332,8 +331,19 @@ pub(super) fn step_marked(
 /// By default raft tells a leader of its later term only by a campaign.
 #[cold]
 pub(super) fn tell_term(raft: &mut Raft<SafeStorage>, leader: u64) {
-    let answer = message_to(raft, leader, MessageType::MsgAppendResponse);
-    raft.msgs.push(answer);
+    raft.msgs.push(message_to(raft, leader, MessageType::MsgAppendResponse));
+}
+
+/// Lets a leader answer the rejection of the index after its last. Raft would not while it probes.
+#[cold]
+pub(super) fn show_end_of_log(raft: &mut Raft<SafeStorage>, rejection: &Message) {
+    let log = &raft.raft_log;
+    if raft.state == StateRole::Leader && rejection.index > log.last_index() {
+        let append = message_to(raft, rejection.from, MessageType::MsgAppend);
+        let end =
+            Message { index: log.last_index(), log_term: log.last_term(), commit: log.committed, ..append };
+        raft.msgs.push(end);
+    }
 }
 
 /// Records a vote for the leader, and sends the rejections that make it probe for the end of this
@@ -354,7 +364,7 @@ fn help_leader_probe(raft: &mut Raft<SafeStorage>, previous_index: Option<u64>, 
     // The rejection that the leader acts on depends on its state: `last` while it is probing,
     // `counted + 1` while it believes that this member is up to date, `counted` after a snapshot.
     for index in [last, counted + 1, counted] {
-        if index >= raft.raft_log.first_index() {
+        if index >= raft.raft_log.first_index() && (last < counted || index > last) {
             let rejection = message_to(raft, raft.leader_id, MessageType::MsgAppendResponse);
             raft.msgs.push(Message { index, reject: true, reject_hint: last, ..rejection });
         }

@@ -64,6 +64,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("raft_log", &["ready_loop::data_loss::a_marked_member_does_not_confirm"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "m.clear_context()", "()"),
     ]),
+    mutant("LeaderTrusted", "a restored member helps a deposed leader to commit",
+        &[at("raft_log", &["ready_loop::data_loss::a_restored_member_does_not_help"])], &[
+        edit("src/raft/drivers/ready_loop/lost_data.rs", "if «lost.doubts_leader» {", "false"),
+    ]),
     mutant("ChangeRevealedEarly", "a leader reveals a committed change before its commit index is durable",
         &[at("raft_log", &["ready_loop::members::a_leader_that_has_revealed"])], &[
         edit("src/raft/drivers/ready_loop/writer/readys.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),

@@ -24,22 +24,14 @@ type Checked = Result<(), Refusal>;
 
 /// The state of a member against which its input is checked.
 pub(in crate::raft) struct InputGuard<'a> {
-    raft: &'a Raft<SafeStorage>,
-    storage: &'a GroupStorage,
+    pub(in crate::raft) raft: &'a Raft<SafeStorage>,
+    pub(in crate::raft) storage: &'a GroupStorage,
     /// Whether entries or a snapshot are submitted, and not yet durable.
-    is_writing_log: bool,
+    pub(in crate::raft) is_writing_log: bool,
 }
 
 /// Proposals and elections.
-impl<'a> InputGuard<'a> {
-    pub(in crate::raft) fn new(
-        raft: &'a Raft<SafeStorage>,
-        storage: &'a GroupStorage,
-        is_writing_log: bool,
-    ) -> Self {
-        InputGuard { raft, storage, is_writing_log }
-    }
-
+impl InputGuard<'_> {
     fn group(&self) -> u64 {
         self.storage.id()
     }

@@ -88,7 +88,7 @@ pub(in crate::raft) fn waiting_for_snapshot(
 pub(in crate::raft) fn note_delivery(raw: &mut RawNode<SafeStorage>, response: &Message) {
     let Some(peer) = raw.raft.prs().get(response.from) else { return };
     let has_snapshot = peer.state == ProgressState::Snapshot && response.index >= peer.pending_snapshot;
-    if has_snapshot && !response.reject && response.term == raw.raft.term {
+    if has_snapshot && response.term == raw.raft.term {
         raw.report_snapshot(response.from, SnapshotStatus::Finish);
     }
 }

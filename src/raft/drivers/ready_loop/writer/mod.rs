@@ -153,7 +153,7 @@ impl ReadyWriter {
     }
 
     pub(in crate::raft) fn guard<'a>(&'a self, raw: &'a Raw) -> InputGuard<'a> {
-        InputGuard::new(&raw.raft, &self.storage, self.persists.any_log_change())
+        InputGuard { raft: &raw.raft, storage: &self.storage, is_writing_log: self.persists.any_log_change() }
     }
 
     /// See [`Readys::propose`].
