@@ -441,7 +441,7 @@ fn load_context(log: &RaftLog, id: u64, settings: Settings, metrics: Metrics) ->
     // The open of a backup has marked its groups, because nothing showed that it is a host's. Their
     // new ids keep them out of all elections but that of a forced recovery, which a mark would
     // stop. The application's own groups in this log stay marked.
-    let is_hosted = |id| log.group(id).is_none_or(|group| matches!(group.has_member_id(), Ok(false)));
+    let is_hosted = |id| log.group(id).is_some_and(|group| matches!(group.has_member_id(), Ok(false)));
     log.unmark(|group| context.incarnations.awaits_recovery(group) && is_hosted(group))?;
     if let Some(directory) = context.inventory.unfinished_rebuild() {
         // A group that is older than the identity files would count as restored.

@@ -72,7 +72,7 @@ impl GroupLog {
             self.submit_if_large(&mut batch)?;
         }
         self.commit_marks(batch)?;
-        if !is_of_host {
+        if !LostData::awaits_host(&**disk)? {
             LostData::clear(&**disk, self.wal().durable_lsn())?;
         }
         Ok(())

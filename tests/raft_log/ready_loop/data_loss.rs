@@ -489,3 +489,31 @@ fn a_member_that_joins_moves_its_new_group_above_the_terms_of_the_removed_one() 
     members[1].run();
     assert_eq!(members[1].state, b"x");
 }
+
+/// The leader believes that the member is up to date, so it would repeat nothing.
+#[test]
+fn a_restored_member_of_an_idle_group_survives_the_loss_of_any_message() {
+    for lost in 0..30 {
+        let mut members = three_members();
+        members[0].lead();
+        pass(&mut members, 1);
+        let backup = restored(&members[1]);
+        members[0].commit(b"x");
+        pass(&mut members, 4);
+        members[1] = on(&backup, 2, &[]);
+        let mut count = 0..;
+        for _ in 0..10 * TIMEOUT {
+            for at in 0..members.len() {
+                members[at].raw.tick();
+                members[at].run();
+                for message in std::mem::take(&mut members[at].outbox) {
+                    let is_lost = [message.from, message.to].contains(&2) && count.next() == Some(lost);
+                    if !is_lost {
+                        drop(members[message.to as usize - 1].step(message));
+                    }
+                }
+            }
+        }
+        assert!(members[1].state == b"x" && !is_marked(&members[1]), "without message {lost}");
+    }
+}

@@ -26,6 +26,8 @@ pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &mut [Decision<'
         let mut marked = Vec::new();
         for (survey, will_be_marked) in surveys.iter().zip(&will_be_marked) {
             let replica = survey.replica(group).filter(|it| *will_be_marked || it.state.forgotten.is_some());
+            // The backup of a host does not show that it is one.
+            let replica = replica.filter(|it| it.has_member_id || !args.restored);
             marked.extend(replica.and_then(|it| it.node).filter(|node| args.voters.contains(node)));
         }
         let has_majority = match &decision.outcome {

@@ -28,7 +28,7 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         if LostData::is_of_host(&*disk)? && args.all_groups != LostData::awaits_host(&*disk)? {
             return Err(Failure::Undone(format!(
                 "{} is a host's of seawall-replica: name its voters with --voters. Only between a repair and the \
-                 next start is --all-groups enough. After that start, --group selects your own groups in its log",
+                 next start is --all-groups enough. For your own groups in its log, start the host once, and then use --group",
                 dir.display()
             )));
         }

@@ -509,3 +509,11 @@ fn the_applications_only_voter_in_the_log_of_a_host_is_unmarked() {
         start().unwrap();
     }
 }
+
+#[test]
+fn the_backups_of_hosts_are_recovered_together() {
+    let backups = [1, 2, 3].map(|id| node(id, &[(7, &[1, 2, 3])], 9, 2));
+    backups.iter().for_each(|backup| std::fs::write(backup.path().join("lost-data"), b"").unwrap());
+    let [one, two, three] = backups.each_ref().map(at);
+    json(&["recover", &one, &two, &three, "--all-groups", "--voters", "1,2,3", "--restored", "--yes"]);
+}

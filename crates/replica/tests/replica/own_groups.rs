@@ -11,7 +11,8 @@ const OWN: u64 = 500;
 async fn is_marked_beside_a_host(dir: &Path) -> bool {
     let log = RaftLog::open(dir).unwrap();
     let host = HostOptions::new().start(log.clone(), [(1, "127.0.0.1:0")]).await.unwrap();
-    let is_marked = log.group(OWN).unwrap().recovered().forgotten.is_some();
+    let created = || log.create_group(OWN, (vec![1, 2, 3], vec![]).into()).unwrap();
+    let is_marked = log.group(OWN).unwrap_or_else(created).recovered().forgotten.is_some();
     host.shutdown().await;
     log.close().unwrap();
     is_marked
@@ -29,6 +30,10 @@ async fn it_is_marked_on_a_backup_and_after_a_loss() {
     log.close().unwrap();
     drop(log);
     assert!(!is_marked_beside_a_host(&original).await);
+    assert!(is_marked_beside_a_host(&backup).await);
+
+    // The host leaves the mark in the group's tombstone too.
+    RaftLog::open(&backup).unwrap().remove_group(OWN).unwrap();
     assert!(is_marked_beside_a_host(&backup).await);
 
     // A repair, a flipped bit and a lost standby leave this file.

@@ -59,7 +59,7 @@
 //! helped to replace could commit other entries with its acknowledgements. So the node acknowledges
 //! only committed entries, and its mark stays, until its leader has answered a linearizable read,
 //! which a quorum without this node has confirmed. If the others are no quorum, as of all entries
-//! that the leader has committed, none can have replaced that leader without it.
+//! that the leader has committed, nobody can confirm the leader, and the node trusts it.
 //!
 //! # Catching up
 //!
@@ -72,7 +72,7 @@
 //! rejecting the index after the commit index. It records a vote for the leader of its term.
 
 use ::raft::eraftpb::{Entry, Message, MessageType};
-use ::raft::{INVALID_ID, Raft, StateRole};
+use ::raft::{INVALID_ID, ProgressState, Raft, StateRole};
 
 use super::guards::message_to;
 use crate::raft::{Forgotten, GroupStorage, Result, SafeStorage, WriteBatch};
@@ -334,15 +334,16 @@ pub(super) fn tell_term(raft: &mut Raft<SafeStorage>, leader: u64) {
     raft.msgs.push(message_to(raft, leader, MessageType::MsgAppendResponse));
 }
 
-/// Lets a leader answer the rejection of the index after its last. Raft would not while it probes.
+/// Lets a leader forget the position of a member that rejects the index after its last entry. Raft
+/// would send no further probe to a member that it believes to be up to date.
 #[cold]
-pub(super) fn show_end_of_log(raft: &mut Raft<SafeStorage>, rejection: &Message) {
-    let log = &raft.raft_log;
-    if raft.state == StateRole::Leader && rejection.index > log.last_index() {
-        let append = message_to(raft, rejection.from, MessageType::MsgAppend);
-        let end =
-            Message { index: log.last_index(), log_term: log.last_term(), commit: log.committed, ..append };
-        raft.msgs.push(end);
+pub(super) fn forget_position(raft: &mut Raft<SafeStorage>, rejection: &Message) {
+    if raft.state == StateRole::Leader
+        && rejection.index > raft.raft_log.last_index()
+        && let Some(peer) = raft.mut_prs().get_mut(rejection.from)
+        && peer.state == ProgressState::Probe
+    {
+        peer.matched = 0;
     }
 }
 

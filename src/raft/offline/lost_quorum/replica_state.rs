@@ -7,7 +7,7 @@ use super::error::RecoverResult;
 use super::membership_changes::{Members, all, is_quorum, sorted};
 use crate::error::LogUuid;
 use crate::groups::EntryKind;
-use crate::groups::raft_interface::{GroupContents, Kind};
+use crate::groups::raft_interface::{GroupContents, Kind, MEMBER_ID};
 use crate::raft::error::{Error, Missing};
 use crate::raft::store::codec::conf_change::decode_change;
 use crate::raft::store::codec::entry;
@@ -27,6 +27,9 @@ pub struct Replica {
     /// The node that the directory is pinned to, or else the node in the options, or else the
     /// member id that the group has stored.
     pub node: Option<u64>,
+    /// Whether a driver of the application has run it, and not only a host.
+    #[doc(hidden)]
+    pub has_member_id: bool,
     /// The replica's stored Raft state.
     pub state: Recovered,
     /// The configuration at the end of its log: the stored one, and the changes in the log after
@@ -97,6 +100,7 @@ impl Replica {
         Ok(Replica {
             group,
             node,
+            has_member_id: contents.key(MEMBER_ID).is_some(),
             state,
             members,
             changes,

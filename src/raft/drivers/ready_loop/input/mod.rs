@@ -11,7 +11,7 @@ use ::raft::{INVALID_ID, RawNode, StateRole, StorageError};
 use self::changes::{ChangeProblem, check_change, forget_dropped_change};
 use self::refusal::Refusal;
 use super::ReadyLoop;
-use super::lost_data::{Proof, find_proof, is_about_votes, show_end_of_log, step_marked, tell_term};
+use super::lost_data::{Proof, find_proof, forget_position, is_about_votes, step_marked, tell_term};
 use super::members::{joining, removal};
 use super::snapshots::incoming::{self, Admitted};
 use super::snapshots::outgoing::note_delivery;
@@ -238,7 +238,7 @@ impl ReadyLoop {
                 self.writer.lost.note_append(&raw.raft, &message);
                 self.writer.members.removal.note_leader(&message);
             }
-            MessageType::MsgAppendResponse if message.reject => show_end_of_log(&mut raw.raft, &message),
+            MessageType::MsgAppendResponse if message.reject => forget_position(&mut raw.raft, &message),
             MessageType::MsgAppendResponse if self.outgoing.has_transfers() => note_delivery(raw, &message),
             MessageType::MsgHeartbeat => self.writer.members.removal.note_leader(&message),
             MessageType::MsgReadIndexResp if self.writer.lost.take_answer(&message, raw.raft.term) => {
