@@ -312,8 +312,7 @@ pub(super) fn step_marked(
         }
         _ => {}
     }
-    let from = m.from;
-    let term = m.term;
+    let Message { from, term, .. } = m;
     let previous_index = m.entries.first().map(|_| m.index);
     let outcome = raft.step(m);
     if lost.doubts_leader {
