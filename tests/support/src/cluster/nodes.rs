@@ -311,9 +311,9 @@ impl Cluster {
         for (group, replica) in &running.replicas {
             let mut status = replica.driver.status();
             let storage = replica.driver.storage();
-            // Under backpressure, raft's state is ahead of the log.
+            // Under backpressure, raft's state is ahead of the log, and so are applied entries.
             if self.mix.has_threads() && storage.recovered().commit < status.commit {
-                status.commit = storage.recovered().commit;
+                status.commit = storage.recovered().commit.max(status.handed_out);
                 status.is_leader = false;
             }
             if status.has_failed || !which.includes(*group) {

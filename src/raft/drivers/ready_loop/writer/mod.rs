@@ -238,9 +238,9 @@ impl ReadyWriter {
     /// Whether nothing is queued, to be written, or in flight.
     #[inline]
     pub(super) fn is_idle(&self, raw: &Raw) -> bool {
-        let has_ready = self.readys.has_ready(&raw.raft) && !self.install.is_in_database();
-        let has_work = self.has_work() || self.has_unread_committed(raw);
-        !has_ready && !has_work && !self.has_bookkeeping() && self.persists.len() == 0
+        let has_ready = self.readys.has_ready(&raw.raft) || self.has_unread_committed(raw);
+        let has_work = self.has_work() || (has_ready && !self.install.is_in_database());
+        !has_work && !self.has_bookkeeping() && self.persists.len() == 0
     }
 
     /// The writes that are not durable yet, and a snapshot's file that is being written.
