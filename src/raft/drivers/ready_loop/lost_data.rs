@@ -302,7 +302,7 @@ pub(super) fn step_marked(
             m.set_entries(new.into());
         }
         MessageType::MsgHeartbeat => {
-            let awaits_append = lost.known.is_some_and(|mark| !mark.is_final);
+            let awaits_append = m.commit > 0 && lost.known.is_some_and(|mark| !mark.is_final);
             counted = Some(m.commit).filter(|commit| awaits_append || *commit > log.last_index());
             // Only an entry of the leader's own term shows that the two logs match.
             let matched = if log.last_term() == m.term { log.last_index() } else { log.committed };
