@@ -30,7 +30,7 @@ prost() {
     cargo clippy --package seawall-replica --no-default-features --features seawall/raft-prost --lib -- -D warnings
     cargo test --package seawall-tests --no-default-features --features raft-prost --test raft_log -- \
         storage_contract:: model:: ready_loop:: migration::
-    cargo test --package seawall-tests --no-default-features --features raft-prost --test node -- input:: sizes::
+    cargo test --package seawall-tests --no-default-features --features raft-prost --test node -- input:: snapshots::
     cargo test --package seawall --no-default-features --features raft-prost --lib
 }
 
