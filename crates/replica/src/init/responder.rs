@@ -3,6 +3,7 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall::raft::RaftLog;
@@ -74,9 +75,18 @@ impl InitResponder {
         &self.stalls
     }
 
+    fn stall_limit(&self) -> Duration {
+        self.network.context().settings.ticks(2 * INIT_RESEND_TICKS)
+    }
+
+    /// A first leader also needs its disk for reads and for its snapshot, which are no writes.
+    fn has_hanging_call(&self) -> bool {
+        self.log.wal().health().longest_call.is_some_and(|call| call.lasts >= self.stall_limit())
+    }
+
     /// The log shows a stall after the first entries are written, when no step is pending any more.
     fn has_stalled(&self) -> bool {
-        let limit = self.network.context().settings.ticks(2 * INIT_RESEND_TICKS);
+        let limit = self.stall_limit();
         let oldest_write = self.log.wal().health().oldest_write;
         self.stalls.is_stuck(limit) || oldest_write.is_some_and(|age| age >= limit)
     }
@@ -89,11 +99,14 @@ impl InitResponder {
             InitRequest::Inspect => {
                 // In this order, because a coordinator writes before it stops being busy.
                 let answer = if is_busy() { InitAnswer::Busy } else { self.inspect(group) };
-                let is_unfinished = matches!(
-                    answer,
-                    InitAnswer::Busy | InitAnswer::Exists(KnownGroup { is_tentative: true, .. })
-                );
-                if is_unfinished && self.has_stalled() { stalled } else { answer }
+                let is_stuck = match answer {
+                    InitAnswer::Busy => self.has_stalled(),
+                    InitAnswer::Exists(KnownGroup { is_tentative: true, .. }) => {
+                        self.has_stalled() || self.has_hanging_call()
+                    }
+                    _ => false,
+                };
+                if is_stuck { stalled } else { answer }
             }
             InitRequest::Reserve { key } if self.has_stalled() && !is_busy() => {
                 // A founding that can spare this voter continues at once. Any other waits for the

@@ -65,6 +65,26 @@ async fn a_stream_survives_its_coordinator_after_the_first_snapshot() {
     assert_eq!(caller.get(GROUP).unwrap().stream().append(&["first"]).await.unwrap(), 0..1);
 }
 
+/// The coordinator cannot save its first snapshot. Its log has no pending write, so only the
+/// preallocation of a segment shows the stall.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_takes_over_from_a_coordinator_whose_disk_creates_no_files() {
+    let cluster = planned(3);
+    let hosts = gated_hosts(&cluster).await;
+    let GatedHost { partitions, gate, .. } = &hosts[0];
+    partitions.init_new(GROUP + 1, [1]).await.unwrap();
+    let filler = partitions.get(GROUP + 1).unwrap().stream();
+    gate.close("create", "");
+    while gate.hanging() == 0 {
+        filler.append(&[[0; 4000]]).await.unwrap();
+        sleep(Duration::from_millis(5)).await;
+    }
+    let founded = hosts[2].partitions.init_new(GROUP, 1..=3).await;
+    gate.open();
+    founded.unwrap();
+    assert_eq!(hosts[2].partitions.get(GROUP).unwrap().stream().append(&["first"]).await.unwrap(), 0..1);
+}
+
 /// Runs a founding while a host's disk is so slow under load that it always has a write that is old
 /// enough to count as stalled.
 async fn with_slow_disk<T>(slow: &GatedHost, founding: impl Future<Output = T>) -> T {
