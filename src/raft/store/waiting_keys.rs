@@ -92,7 +92,7 @@ impl WaitingKeys {
     }
 
     /// Forgets the keys, because they are submitted.
-    #[inline]
+    #[inline(always)]
     pub(in crate::raft) fn clear(&mut self) {
         if let Some(writes) = self.writes.take() {
             // A sync that has found them must not write them after the loop's later keys.

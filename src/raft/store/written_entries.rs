@@ -50,7 +50,7 @@ fn memory(entry: &Entry) -> usize {
 
 impl WrittenEntries {
     /// Takes the entries out of a Ready that is in the log, and drops those that it hands out.
-    #[inline]
+    #[inline(always)]
     pub(in crate::raft) fn advance(&mut self, ready: &mut Ready) {
         if ready.snapshot().has_metadata() {
             *self = WrittenEntries::default();

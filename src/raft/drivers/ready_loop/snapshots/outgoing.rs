@@ -66,6 +66,7 @@ fn position(peer: &Progress) -> u64 {
 }
 
 /// A leader's peers that answer it, and to which it is not replicating.
+#[inline]
 pub(in crate::raft) fn probed_peers(raft: &Raft<SafeStorage>) -> impl Iterator<Item = (&u64, &Progress)> {
     let is_leader = raft.state == StateRole::Leader;
     let peers = raft.prs().iter().take_while(move |_| is_leader);

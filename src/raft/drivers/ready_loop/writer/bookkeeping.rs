@@ -15,6 +15,7 @@ pub(super) struct Positions {
 }
 
 impl Positions {
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         *self == Positions::default()
     }
@@ -26,6 +27,7 @@ impl Positions {
     }
 
     /// Stages a postponed commit index, unless a later write has passed it.
+    #[inline(always)]
     pub(super) fn stage_commit(&self, batch: &mut WriteBatch, storage: &GroupStorage) -> Result<()> {
         if self.commit > 0 && self.commit > storage.hard_state().commit {
             batch.set_commit(storage.id(), self.commit)?;

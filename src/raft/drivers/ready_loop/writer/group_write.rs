@@ -128,10 +128,6 @@ impl GroupWrite<'_> {
         self.writer.keys.stage(batch)
     }
 
-    pub(super) fn keys_submitted(&mut self) {
-        self.writer.keys.clear();
-    }
-
     /// Stages only the Ready's snapshot, if it has one.
     pub(super) fn stage_snapshot(&self, batch: &mut WriteBatch) -> Result<()> {
         let Some(ready) = self.ready().filter(|ready| !ready.snapshot().is_empty()) else { return Ok(()) };

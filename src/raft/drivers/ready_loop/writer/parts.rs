@@ -64,7 +64,7 @@ fn submit_parts(write: &mut GroupWrite<'_>, refusal: Error, written: &mut usize)
         on_backpressure: write.on_backpressure,
     };
     drop(parts.submit(|batch| write.stage_keys(batch))?);
-    write.keys_submitted();
+    write.writer.keys.clear();
     let entries = write.ready().map_or(&[][..], |ready| ready.entries());
     let Some(first) = entries.first() else { return parts.submit(|batch| write.stage(batch)) };
     let mut ticket = parts.submit(|batch| {

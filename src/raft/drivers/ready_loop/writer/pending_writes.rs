@@ -470,7 +470,7 @@ impl Persists {
 
 /// Appends `messages`, and reuses their allocation if it can. Messages are so large that even the
 /// smallest list of them misses the allocator's fast path.
-#[inline]
+#[inline(always)]
 pub(in crate::raft) fn move_all(mut messages: Vec<Message>, to: &mut Vec<Message>) {
     if to.is_empty() {
         *to = messages;

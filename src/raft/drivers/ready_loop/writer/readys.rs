@@ -262,7 +262,7 @@ impl Readys {
         self.keep_committed(later);
     }
 
-    #[inline]
+    #[inline(always)]
     fn keep_committed(&mut self, mut entries: Vec<Entry>) {
         let Some(last) = self.committed.last() else {
             self.committed = entries;
