@@ -115,7 +115,7 @@ impl metrics::Recorder for TestRecorder {
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
         let name =
             key.labels().fold(key.name().to_owned(), |name, label| format!("{name} of {}", label.value()));
-        Gauge::from_arc(Arc::clone(self.0.lock().entry(name).or_default()))
+        Gauge::from_arc(Arc::<Sum>::clone(self.0.lock().entry(name).or_default()))
     }
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
         Histogram::from_arc(self.entry(key))

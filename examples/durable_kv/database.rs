@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use redb::{ReadableTable as _, TableDefinition, WriteTransaction};
+use redb::{ReadableDatabase as _, ReadableTable as _, TableDefinition, WriteTransaction};
 use seawall::io::{Disk as _, RealDisk};
 use seawall_example_kv::Fallible;
 use seawall_example_kv::replica::listen::Pairs;

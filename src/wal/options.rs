@@ -133,8 +133,6 @@ pub(crate) const BLOCK_ALIGN: u32 = 4096;
 
 impl Options {
     /// The defaults: segments of up to 64 MiB, blocks at multiples of 4096, records up to 1 GiB.
-    // Not inlined; `Batch::new` gives the reason.
-    #[inline(never)]
     #[must_use]
     pub const fn new() -> Self {
         Options {

@@ -241,7 +241,10 @@ fn is_option(method: &syn::ImplItemFn) -> bool {
     };
     let name = method.sig.ident.to_string();
     matches!(method.vis, syn::Visibility::Public(_))
-        && method.sig.receiver().is_some_and(|receiver| receiver.reference.is_none())
+        && method
+            .sig
+            .receiver()
+            .is_some_and(|receiver| !matches!(receiver.kind, syn::ReceiverKind::Reference(..)))
         && !method.attrs.iter().any(is_unlisted)
         && !name.starts_with("open")
         && !["migrate", "migrate_on", "start", "start_in", "start_on", "wal"].contains(&name.as_str())

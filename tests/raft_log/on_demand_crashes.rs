@@ -50,7 +50,7 @@ impl Machine {
         };
         let mut bytes = vec![0; usize::try_from(file.len()?).unwrap()];
         seawall::io::read_exact_at(&*file, &mut bytes, 0)?;
-        let mut numbers = bytes.chunks_exact(8).map(|n| u64::from_le_bytes(n.try_into().unwrap()));
+        let mut numbers = bytes.as_chunks().0.iter().map(|n| u64::from_le_bytes(*n));
         Ok(Machine {
             index: numbers.next().unwrap(),
             term: numbers.next().unwrap(),

@@ -28,7 +28,7 @@ struct Memory {
 
 impl Memory {
     fn call(&self) -> io::Result<()> {
-        let failed = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let failed = self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         if failed == Ok(1) { Err(io::Error::other("the store is away")) } else { Ok(()) }
     }
 }

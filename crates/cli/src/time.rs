@@ -67,12 +67,12 @@ impl std::error::Error for TimeError {}
 
 /// Parses a time into seconds since 1970, rounding down. A time without a zone is in UTC.
 pub(crate) fn parse(text: &str) -> Result<u64, TimeError> {
-    let time = instant(text, &Timestamp::now().to_zoned(TimeZone::system()))?;
+    let time = instant(text, &Timestamp::now().to_zoned_datetime(TimeZone::system()))?;
     u32::try_from(time.as_second()).map(u64::from).map_err(|_| TimeError::Unreadable)
 }
 
 /// `now` is in this machine's zone, which decides the meaning of its own abbreviations.
-fn instant(text: &str, now: &jiff::Zoned) -> Result<Timestamp, TimeError> {
+fn instant(text: &str, now: &jiff::ZonedDateTime) -> Result<Timestamp, TimeError> {
     let text = text.trim().trim_matches(['"', '\'']).to_uppercase();
     let mut words: Vec<&str> = text.split_whitespace().map(|word| word.trim_end_matches(',')).collect();
     if let Some(time) = since_1970(&words) {
@@ -229,7 +229,7 @@ mod tests {
         }
         assert_eq!(parse("2024-12-31 23:59"), Ok(1_735_689_540));
         assert_eq!(parse("2024-12-31"), Ok(1_735_603_200));
-        let now = Timestamp::from_second(1_000_000).unwrap().to_zoned(TimeZone::UTC);
+        let now = Timestamp::from_second(1_000_000).unwrap().to_zoned_datetime(TimeZone::UTC);
         for (text, ago) in [("10 minutes ago", 600), ("1h 30m ago", 5400), ("2 Days AGO", 172_800)] {
             assert_eq!(instant(text, &now).unwrap().as_second(), 1_000_000 - ago, "{text}");
         }

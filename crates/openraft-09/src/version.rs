@@ -40,6 +40,7 @@ pub(crate) fn follows<C: RaftTypeConfig>(vote: &VoteOf<C>, stored: &VoteOf<C>) -
 }
 
 /// Reads the vote of any log store.
+#[allow(clippy::result_large_err)] // it is openraft's
 pub(crate) async fn read_vote<C: RaftTypeConfig, S: RaftLogStorage<C>>(
     store: &mut S,
 ) -> Result<Option<VoteOf<C>>, StorageError<C::NodeId>> {

@@ -6,7 +6,9 @@
 
 use std::io::{self, Read, Write};
 
-use redb::{Database, ReadTransaction, ReadableTable as _, TableDefinition, WriteTransaction};
+use redb::{
+    Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition, WriteTransaction,
+};
 use seawall::raft::RaftOptions;
 use seawall_replica::{Durable, HostOptions, SnapshotView, StateMachine};
 

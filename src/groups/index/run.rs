@@ -70,9 +70,9 @@ impl SegmentPositions {
         let lsn = |distance| self.first_lsn.plus(distance);
         match self.width {
             Width::Four => {
-                out.extend(bytes.chunks_exact(4).map(|b| lsn(u64::from(LittleEndian::read_u32(b)))));
+                out.extend(bytes.as_chunks().0.iter().map(|b| lsn(u64::from(u32::from_le_bytes(*b)))));
             }
-            Width::Eight => out.extend(bytes.chunks_exact(8).map(|b| lsn(LittleEndian::read_u64(b)))),
+            Width::Eight => out.extend(bytes.as_chunks().0.iter().map(|b| lsn(u64::from_le_bytes(*b)))),
         }
     }
 

@@ -260,8 +260,8 @@ impl GroupTable {
     #[inline]
     pub(in crate::groups) fn resize_states(&self, before: u64, after: u64) {
         if before != after {
-            let resize = |bytes: u64| Some((bytes + after).saturating_sub(before));
-            let _never_refused = self.state_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, resize);
+            let resize = |bytes: u64| (bytes + after).saturating_sub(before);
+            self.state_bytes.update(Ordering::Relaxed, Ordering::Relaxed, resize);
         }
     }
 

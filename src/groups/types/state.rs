@@ -77,9 +77,6 @@ impl Default for State {
 
 impl State {
     /// A state without fields.
-    // Not inlined: Rust before 1.97 can merge two inlined empty values, which causes a double free.
-    // `Batch::new` has the same workaround.
-    #[inline(never)]
     #[must_use]
     pub fn new() -> State {
         State { packed: ThinVec::new() }

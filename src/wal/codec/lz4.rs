@@ -30,8 +30,7 @@ const MAX_TRUSTED: usize = 16 << 20;
 /// Compresses payloads with LZ4. A payload that would shrink by less than a sixteenth is stored
 /// uncompressed.
 ///
-/// The codec's id is 1. It uses `lz4_flex`, whose decoder is built without `unsafe` code; its
-/// encoder contains some.
+/// The codec's id is 1. It uses `lz4_flex`, which has no `unsafe` code.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lz4;
 

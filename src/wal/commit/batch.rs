@@ -152,10 +152,6 @@ impl Default for Batch {
 impl Batch {
     /// An empty batch for a log without a codec. [`Wal::batch`](crate::Wal::batch) creates one for
     /// any log.
-    // Not inlined: Rust before 1.97 can merge two inlined empty values even though both are moved
-    // into functions that modify them, which causes a double free in safe code
-    // (rust-lang/rust#158830).
-    #[inline(never)]
     #[must_use]
     pub const fn new() -> Self {
         Batch::for_log(Encoder::none(), Limits::FORMAT)

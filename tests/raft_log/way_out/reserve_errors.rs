@@ -118,7 +118,7 @@ struct FailedAllocations(Arc<AtomicU32>);
 
 impl Interceptor for FailedAllocations {
     fn around<T>(&self, op: Op<'_>, name: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let count = || self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let count = || self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         if op == Op::Allocate && name == "reserve" && count().is_ok() {
             return Err(ErrorKind::StorageFull.into());
         }

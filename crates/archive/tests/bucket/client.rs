@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::stream;
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper_util::client::legacy::{Client, connect::HttpConnector as Tcp};
 use hyper_util::rt::TokioExecutor;

@@ -83,7 +83,7 @@ fn reseal(old_name: &str, name: &mut String, bytes: &mut Vec<u8>) {
 pub fn archive_manifests(input: &[u8]) -> bool {
     let Some((layout, edits)) = input.split_first() else { return false };
     let mut objects = GOLDEN[usize::from(layout % 3)].clone();
-    for step in edits.chunks_exact(5).take(64) {
+    for step in edits.as_chunks::<5>().0.iter().take(64) {
         let which = usize::from(step[0]) % objects.len();
         let at = usize::from(u16::from_le_bytes([step[2], step[3]]));
         let (name, bytes) = &mut objects[which];

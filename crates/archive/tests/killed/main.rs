@@ -53,7 +53,7 @@ fn child() {
     let done = &AtomicU64::new(history.batches);
     thread::scope(|scope| {
         scope.spawn(move || {
-            for run in 1u64.. {
+            for run in 1..u64::MAX {
                 let before = done.load(Ordering::Acquire);
                 archiver.save().unwrap();
                 // One write, so that a kill cannot leave half a line.

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use indicatif::HumanBytes;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use seawall::Verdict;
 use seawall::error::{Corruption, quoted};
 
@@ -41,7 +41,7 @@ pub(super) fn html(facts: &Facts) -> String {
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { (sign) " " (name) }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body {
                 header class=(class) {
@@ -72,7 +72,7 @@ fn class(grade: Grade) -> &'static str {
     }
 }
 
-fn answers(answers: &[Answer]) -> Markup {
+fn answers(answers: &[Answer]) -> Html {
     html! {
         div.answers {
             @for answer in answers {
@@ -86,7 +86,7 @@ fn answers(answers: &[Answer]) -> Markup {
     }
 }
 
-fn steps(steps: &[Step]) -> Markup {
+fn steps(steps: &[Step]) -> Html {
     if steps.is_empty() {
         return html! { p { "Nothing." } };
     }
@@ -102,7 +102,7 @@ fn steps(steps: &[Step]) -> Markup {
     }
 }
 
-fn problems(facts: &Facts) -> Markup {
+fn problems(facts: &Facts) -> Html {
     let report = &facts.found.log;
     let of_groups = facts.found.groups.as_ref().map_or(&[][..], |of| &of.problems);
     html! {
@@ -123,7 +123,7 @@ fn problems(facts: &Facts) -> Markup {
     }
 }
 
-fn damage(problem: &Corruption) -> Markup {
+fn damage(problem: &Corruption) -> Html {
     let file = problem.file.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let what = match problem.missing {
         Some(id) => format!("segment {id}, which this file names, is missing"),
@@ -143,11 +143,11 @@ fn damage(problem: &Corruption) -> Markup {
     }
 }
 
-fn tables(facts: &Facts, contents: &Contents) -> Markup {
+fn tables(facts: &Facts, contents: &Contents) -> Html {
     html! {
         section {
             h2 { "Map" }
-            (PreEscaped(contents.map.svg()))
+            (Html::from_already_escaped(contents.map.svg()))
         }
         @if let Some(rows) = &contents.groups {
             section {
@@ -162,7 +162,7 @@ fn tables(facts: &Facts, contents: &Contents) -> Markup {
     }
 }
 
-fn groups(dir: &Path, rows: &[Row]) -> Markup {
+fn groups(dir: &Path, rows: &[Row]) -> Html {
     let mut largest: Vec<&Row> = rows.iter().filter(|row| !row.is_auxiliary).collect();
     largest.sort_by_key(|row| std::cmp::Reverse(row.total.live));
     let has_streams = rows.iter().any(|row| row.stream.is_some());
@@ -189,7 +189,7 @@ fn groups(dir: &Path, rows: &[Row]) -> Markup {
     }
 }
 
-fn state(state: &State) -> Markup {
+fn state(state: &State) -> Html {
     match state {
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
         State::Raft(s) => html! {
@@ -201,7 +201,7 @@ fn state(state: &State) -> Markup {
     }
 }
 
-fn segments(facts: &Facts, contents: &Contents) -> Markup {
+fn segments(facts: &Facts, contents: &Contents) -> Html {
     let has_footer = |s: &Segment| facts.found.log.segments.iter().any(|of| of.id.get() == s.id && of.footer);
     html! {
         div.wide { table {
@@ -220,7 +220,7 @@ fn segments(facts: &Facts, contents: &Contents) -> Markup {
     }
 }
 
-fn about(facts: &Facts) -> Markup {
+fn about(facts: &Facts) -> Html {
     let report = &facts.found.log;
     let files = |files: &Files| format!("{} files, {}", files.count, HumanBytes(files.bytes));
     let time = |time: Option<u64>| time.map_or("unknown".to_owned(), utc);

@@ -221,7 +221,7 @@ impl Both {
         same!(self, |engine| engine.get_message::<HardState>(region, HARD_STATE).unwrap());
         let mut bounds = [self.key(), self.key()];
         bounds.sort();
-        let [start, end] = bounds.each_ref().map(|key| Some(&key[..]).filter(|_| self.rng.below(3) > 0));
+        let [start, end] = bounds.each_ref().map(|key| (self.rng.below(3) > 0).then_some(&key[..]));
         for (start, end, most) in [(None, None, usize::MAX), (start, end, 3), (start, end, usize::MAX)] {
             let reverse = self.rng.below(2) == 0;
             same!(self, |engine| {

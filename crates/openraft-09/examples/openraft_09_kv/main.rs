@@ -3,6 +3,8 @@
 //! `cargo run --release -p seawall-openraft-09 --example openraft_09_kv` runs the same trial. Only
 //! `version` differs; the other modules are compiled from that example's sources.
 
+#![allow(clippy::result_large_err)] // the errors are openraft's
+
 #[path = "../../../openraft/examples/openraft_kv/early.rs"]
 mod early;
 #[path = "../../../openraft/examples/openraft_kv/link.rs"]

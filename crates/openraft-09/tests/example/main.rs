@@ -2,6 +2,7 @@
 
 // The tests use only a part of the example.
 #![allow(dead_code)]
+#![allow(clippy::result_large_err)] // the errors are openraft's
 
 #[path = "../../../openraft/examples/openraft_kv/early.rs"]
 mod early;

@@ -29,7 +29,7 @@ pub(crate) async fn run(
             let mut latencies = Vec::new();
             while begun.elapsed() < span {
                 // Random bytes, so that the log gains nothing from compression.
-                for word in command.chunks_exact_mut(4) {
+                for word in command.as_chunks_mut::<4>().0 {
                     random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                     word.copy_from_slice(&random.to_le_bytes()[4..]);
                 }

@@ -314,10 +314,7 @@ impl<M: StateMachine> Applier<M> {
         {
             return None;
         }
-        if self
-            .inline_backoff
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
-            .is_ok()
+        if self.inline_backoff.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok()
         {
             return None;
         }

@@ -29,7 +29,7 @@ impl ByteBudget {
     /// fits.
     pub(crate) fn reserve(self: &Arc<Self>, bytes: u64, limit: u64) -> Option<Reservation> {
         let add = |used: u64| Some(used + bytes).filter(|total| used == 0 || *total <= limit);
-        self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         self.gauge.increment(bytes as f64);
         Some(Reservation { budget: Arc::clone(self), bytes })
     }

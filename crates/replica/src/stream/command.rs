@@ -167,7 +167,7 @@ impl StreamCommand {
 
     fn parse_body(from: &mut Cursor<'_>) -> Option<StreamCommand> {
         let is_stamped = from.bool()?;
-        let stamp = Some(BatchStamp::decode(from)?).filter(|_| is_stamped);
+        let stamp = is_stamped.then_some(BatchStamp::decode(from)?);
         let action = match from.u8()? {
             1 => StreamAction::Append { id: None, count: from.u32()? },
             2 => {

@@ -71,7 +71,7 @@ impl StateMachine for Journal {
     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
-        self.0 = bytes.chunks_exact(8).map(|c| u64::from_le_bytes(c.try_into().unwrap())).collect();
+        self.0 = bytes.as_chunks().0.iter().map(|c| u64::from_le_bytes(*c)).collect();
         Ok(())
     }
 }

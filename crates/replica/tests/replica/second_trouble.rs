@@ -33,7 +33,7 @@ impl Factory for Flaky {
     type Machine = Journal;
 
     fn open(&self, _: u64) -> io::Result<Journal> {
-        match self.failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
+        match self.failures.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
             Ok(_) => Err(io::Error::from_raw_os_error(self.os_error)),
             Err(_) => Ok(Journal::default()),
         }

@@ -75,9 +75,6 @@ impl NodeConfig {
     ///
     /// Defaults: elections after 10 to 20 ticks, a heartbeat each tick, pre-vote and check-quorum
     /// on.
-    // Not inlined, to avoid a miscompilation in Rust before 1.97 that causes a double free
-    // (rust-lang/rust#158830). `Batch::new` has the details.
-    #[inline(never)]
     pub fn new(id: u64) -> Self {
         NodeConfig {
             raft: Config {

@@ -305,8 +305,8 @@ impl Proposals {
         let [id, run, count] = &mut self.context;
         *count += 1;
         let mut bytes = [0; 24];
-        for (to, from) in bytes.chunks_exact_mut(8).zip([id, run, count]) {
-            to.copy_from_slice(&from.to_le_bytes());
+        for (to, from) in bytes.as_chunks_mut().0.iter_mut().zip([id, run, count]) {
+            *to = from.to_le_bytes();
         }
         EntryContext(bytes)
     }

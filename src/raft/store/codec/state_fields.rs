@@ -95,8 +95,8 @@ pub(crate) fn decode(state: &State) -> Result<Fixed, ContentProblem> {
             FORGOTTEN => fixed.forgotten = forgotten_of(at, bytes)?,
             APPLIED => fixed.applied = at,
             CONF => fixed.conf_index = at.index,
-            SNAPSHOT => file = Some(SnapshotRef { at, serial: number(bytes)? }).filter(|_| is_set),
-            ANNOUNCED if bytes.is_empty() => announced = Some(at).filter(|_| is_set),
+            SNAPSHOT => file = is_set.then_some(SnapshotRef { at, serial: number(bytes)? }),
+            ANNOUNCED if bytes.is_empty() => announced = is_set.then_some(at),
             DURABLE if bytes == ON_DEMAND => durable = Some(at),
             DURABLE if bytes == NOT_ON_DEMAND && !is_set => durable = None,
             FORCED => {}

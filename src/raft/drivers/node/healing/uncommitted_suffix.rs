@@ -153,7 +153,7 @@ impl Healing {
             // The longer prefix may have a further change.
             next_configuration(member, index)?;
         }
-        Some(Position { index, term: log.term(index).ok()? }).filter(|_| index < *corrupt)
+        (index < *corrupt).then_some(Position { index, term: log.term(index).ok()? })
     }
 
     /// The highest index of this log that a majority of `voters` can have acknowledged, if enough

@@ -22,7 +22,8 @@ impl Step {
     pub(super) async fn prefer_leader(&mut self) -> Option<()> {
         let group = self.world.pick_group(&mut self.random)?;
         let process = self.world.pick_member(group, &mut self.random)?;
-        let id = Some(self.pick_server().id).filter(|_| !self.random.one_in(5));
+        let server = self.pick_server();
+        let id = (!self.random.one_in(5)).then_some(server.id);
         self.begin(format_args!("{group}, {id:?}"));
         report::called("Replica::prefer_leader");
         let prefer =
