@@ -34,7 +34,7 @@ pub struct Plan {
     pub key_of_counter: fn(usize) -> String,
     /// Values that are stored once, while the counters are written.
     pub files: BTreeMap<String, Vec<u8>>,
-    /// More command-line arguments for every node.
+    /// More command-line arguments for every node. A node that has started once loses `--first-start`.
     pub node_args: Vec<String>,
     /// A cold start may take this many terms, plus one per second. More indicates an election bug,
     /// unless the nodes campaign without a pre-vote.
@@ -54,7 +54,7 @@ impl Default for Plan {
             name_of_group: |group| format!("data {group}"),
             key_of_counter: |n| format!("key {n:04}"),
             files: BTreeMap::new(),
-            node_args: Vec::new(),
+            node_args: vec!["--first-start".to_owned()],
             max_terms: None,
             leader_kills: 2,
             min_operations: 800,
@@ -107,7 +107,6 @@ pub fn run(trial: &Trial, plan: &Plan) -> Fallible<bool> {
 /// The arguments of a node: the bug to inject, if any, and the members of a new cluster.
 fn node_args(id: u64, fault: Option<Fault>, plan: &Plan) -> Vec<String> {
     let mut args = plan.node_args.clone();
-    args.push("--first-start".to_owned());
     if let Some(fault) = fault {
         args.extend(["--fault".to_owned(), fault.name().to_owned()]);
     }
