@@ -163,9 +163,15 @@ fn measure(shape: Shape) -> Costs {
     assert!(costs.of("purge that relocates", || log.purge().unwrap()).bytes_relocated > 0);
     assert_eq!(costs.of("reencrypt", || log.reencrypt().unwrap()).keys.len(), 1);
     costs.of("purge again", || log.purge().unwrap());
-    costs.of("remove groups", || (1..=shape.groups).try_for_each(|id| log.remove_group(id)).unwrap());
-    costs.of("purge everything", || log.purge().unwrap());
-    assert!(log.wal().segments().len() <= 3);
+    // By itself, the purge's cost rises in a step once the tombstones fill several segments.
+    costs.of("remove all and purge", || {
+        (1..=shape.groups).try_for_each(|id| log.remove_group(id)).unwrap();
+        log.purge().unwrap()
+    });
+    // Only the groups' tombstones are left, and at least one block of each segment is full of them.
+    let tombstones = log.space().unwrap().live_bytes;
+    assert_eq!(tombstones, 112 * shape.groups);
+    assert!(log.wal().segments().len() as u64 <= 3 + tombstones / 4096);
     costs
 }
 

@@ -163,7 +163,8 @@ fn cold_read_at_every_compressed_length() {
     }
 }
 
-/// Any corrupt byte in a block is detected, and each read returns an error or the original record.
+/// Any corrupt byte in a block's table or pieces is detected, and each read returns an error or the
+/// original record.
 #[test]
 fn corruption_is_limited_to_its_chunk() {
     let disk = SimDisk::new();
@@ -179,7 +180,8 @@ fn corruption_is_limited_to_its_chunk() {
     let begin = 8192 + BLOCK_HEADER;
     let used = files[&name][begin..].windows(64).position(|bytes| bytes.iter().all(|b| *b == 0)).unwrap();
     assert!(used > 10_000 && used * 2 < lsns.len() * text(0).len(), "{used} bytes");
-    for at in (begin..begin + used).step_by(sized(1499, 199)) {
+    // No read needs the padding after the pieces, or the copy of the table's head that follows it.
+    for at in (begin..begin + used - (7 + 16)).step_by(sized(1499, 199)) {
         let mut damaged = files.clone();
         damaged.get_mut(&name).unwrap()[at] ^= 4;
         let disk = disk_of(&damaged);

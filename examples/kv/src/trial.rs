@@ -34,7 +34,7 @@ pub struct Plan {
     pub key_of_counter: fn(usize) -> String,
     /// Values that are stored once, while the counters are written.
     pub files: BTreeMap<String, Vec<u8>>,
-    /// More command-line arguments for every node. A node that has started once loses `--first-start`.
+    /// More command-line arguments for every node. `--first-start` is dropped once a node is up.
     pub node_args: Vec<String>,
     /// A cold start may take this many terms, plus one per second. More indicates an election bug,
     /// unless the nodes campaign without a pre-vote.
