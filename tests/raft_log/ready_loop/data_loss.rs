@@ -338,7 +338,7 @@ fn restored(original: &Member) -> SimDisk {
 
 /// Member 2 has helped to replace leader 1, and to commit `b`. Its backup knows neither.
 #[test]
-fn a_restored_member_does_not_help_a_deposed_leader_to_commit() {
+fn a_restored_member_helps_a_deposed_leader_neither_to_commit_nor_to_read() {
     let mut members = three_members();
     members[0].lead();
     pass(&mut members, 1);
@@ -351,8 +351,11 @@ fn a_restored_member_does_not_help_a_deposed_leader_to_commit() {
 
     members[1] = on(&backup, 2, &[]);
     members[0].commit(b"c");
-    pass(&mut members[..2], 5 * TIMEOUT);
+    members[0].raw.read_index(b"read".to_vec());
+    let sent = pass(&mut members[..2], 5 * TIMEOUT);
     assert!(members[0].state.is_empty() && is_marked(&members[1]));
+    let has_context = |id| sent.iter().any(|message| message.from == id && !message.context.is_empty());
+    assert!(has_context(1) && !has_context(2));
     pass(&mut members, 10 * TIMEOUT);
     assert!(members.iter().all(|member| member.state == b"b" && !is_marked(member)));
 }

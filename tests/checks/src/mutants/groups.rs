@@ -50,7 +50,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("ShrinkOrder", "a segment is shrunk before the records that ended its dead ones are durable",
         &[at("wal", &["groups_shrinking::a_crash_"])], &[
-        edit("src/groups/purge/shrink_segment.rs", "wal.submit(Batch::new())?.wait()?", "Lsn::ZERO"),
+        edit("src/groups/purge/shrink_segment.rs", "wal.submit(Batch::new())?.wait()?",
+            "crate::BatchLsns { first: Lsn::ZERO, last: Lsn::ZERO }"),
     ]),
     mutant("ShrinkForgetsTruncation", "a shrunk segment no longer truncates older entries",
         &[at("wal", &["groups_model::shrunk_"])], &[
@@ -66,7 +67,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("RelocationOrder", "segments are deleted before their relocated records are durable", &[GROUPS], &[
         edit("src/groups/purge/mod.rs",
             "«store.wal.submit(Batch::new())?.wait()?»; store.wal.release_for_layer(to)?;",
-            "store.wal.submit(Batch::new())?.lsn()"),
+            "store.wal.submit(Batch::new())?.lsns()"),
     ]),
     mutant("DeleteUnsummarized", "a footer omits the delete of a key from an older segment", &[KEYS], &[
         edit("src/groups/summary/keys.rs",

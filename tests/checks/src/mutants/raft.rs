@@ -55,17 +55,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"]),
           at("raft_log", &["ready_loop::data_loss::a_member_that_was_emptied_does_not_vote"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "_ if «is_about_votes(&m)» =>", "false"),
+        edit("src/raft/drivers/ready_loop/input/mod.rs", "!is_about_votes(message)", "true"),
     ]),
     mutant("MarkForgotten", "a member that has lost data votes after a restart",
         &[at("raft_log", &["ready_loop::data_loss::a_restart_does_not_let"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "self.is_unstored |= «mark != self.known»", "false"),
     ]),
     mutant("MarkedConfirmsRead", "a member that has lost data confirms a read of a deposed leader",
-        &[at("raft_log", &["ready_loop::data_loss::a_marked_member_does_not_confirm"])], &[
+        &[at("raft_log", &["ready_loop::data_loss::a_restored_member_helps_a_deposed"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "m.clear_context()", "()"),
     ]),
     mutant("LeaderTrusted", "a restored member helps a deposed leader to commit",
-        &[at("raft_log", &["ready_loop::data_loss::a_restored_member_does_not_help"])], &[
+        &[at("raft_log", &["ready_loop::data_loss::a_restored_member_helps_a_deposed"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "if «lost.doubts_leader» {", "false"),
     ]),
     mutant("ChangeRevealedEarly", "a leader reveals a committed change before its commit index is durable",
