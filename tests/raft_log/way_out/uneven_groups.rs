@@ -375,7 +375,8 @@ fn a_log_of_two_segments_keeps_its_share_when_a_neighbour_fills_the_disk() {
 #[test]
 fn a_short_log_pays_for_a_large_last_snapshot() {
     let disk = SimDisk::new();
-    let wal = Options::new().segment_size(128 << 10).threads(false).mmap(false);
+    // The reserve for a larger segment would have space for the snapshot anyway.
+    let wal = Options::new().segment_size(96 << 10).threads(false).mmap(false);
     let log = options().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
     add_groups(&log, 0..3);
     let grow = || -> Result<()> {
