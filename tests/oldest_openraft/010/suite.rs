@@ -75,7 +75,12 @@ struct Builder;
 
 impl StoreBuilder<Types, GroupStore<Types>, Machine> for Builder {
     async fn build(&self) -> Result<((), GroupStore<Types>, Machine), StorageError<Types>> {
-        let log = LogOptions::new().durable_state_machines(true).first_start(true).node_id(1).open_on(Arc::new(SimDisk::new())).unwrap();
+        let log = LogOptions::new()
+            .durable_state_machines(true)
+            .first_start(true)
+            .node_id(1)
+            .open_on(Arc::new(SimDisk::new()))
+            .unwrap();
         Ok(((), log.group(1).await.unwrap(), Machine::default()))
     }
 }

@@ -12,7 +12,15 @@ use support::Nodes;
 #[tokio::test]
 async fn the_suite_passes() {
     support::version::suite::<Nodes, _, _>(|| async {
-        LogOptions::new().durable_state_machines(true).first_start(true).node_id(1).open_on(Arc::new(SimDisk::new())).unwrap().group::<Nodes>(1).await.unwrap()
+        LogOptions::new()
+            .durable_state_machines(true)
+            .first_start(true)
+            .node_id(1)
+            .open_on(Arc::new(SimDisk::new()))
+            .unwrap()
+            .group::<Nodes>(1)
+            .await
+            .unwrap()
     })
     .await;
 }

@@ -41,11 +41,18 @@ impl Process {
     fn start(is_node: bool, id: u64, disk: SimDisk, members: ConfState) -> Process {
         let log = options(false).open_on(Arc::new(disk.clone())).unwrap();
         let storage = log.group(GROUP).unwrap_or_else(|| log.create_group(GROUP, members).unwrap());
+        // Raft would draw the timeouts itself, and a seed would not repeat its episode.
+        let timeout = 10 + 2 * (id as usize - 1);
         let face = if is_node {
-            let node = Box::new(Node::new(NodeConfig::new(id), storage).unwrap());
+            let config = NodeConfig::new(id).election_timeout(timeout..timeout + 1);
+            let node = Box::new(Node::new(config, storage).unwrap());
             Face::Node { node, state: Vec::new(), unapplied: VecDeque::new() }
         } else {
-            Face::Loop(Box::new(Member::start(&ReadyLoop::config(id), storage)))
+            let mut config = ReadyLoop::config(id);
+            config.election_tick = 10;
+            config.min_election_tick = timeout;
+            config.max_election_tick = timeout + 1;
+            Face::Loop(Box::new(Member::start(&config, storage)))
         };
         Process { face, disk, is_removed: false }
     }
@@ -268,13 +275,14 @@ impl Episode {
 
 fn search(is_node: bool) {
     let mut deleted = 0;
-    for seed in seeds(0..sized(4, 24)) {
+    for seed in seeds(0..sized(16, 64)) {
         let mut episode = Episode::new(seed, is_node);
         (0..STEPS).for_each(|_| episode.step());
         deleted += IDS as usize - episode.processes.len();
         assert!(episode.recovers());
     }
     assert!(deleted > 0);
+    println!("{deleted} members were deleted");
 }
 
 #[test]

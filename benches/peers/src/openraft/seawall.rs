@@ -11,7 +11,12 @@ use crate::store::Types;
 const SEGMENT: u64 = 8 << 20;
 
 pub async fn open(dir: &Path, groups: usize) -> Vec<GroupStore<Types>> {
-    let options = LogOptions::new().durable_state_machines(true).first_start(true).node_id(1).wal(Options::new().segment_size(SEGMENT)).purge_in_background(SEGMENT);
+    let options = LogOptions::new()
+        .durable_state_machines(true)
+        .first_start(true)
+        .node_id(1)
+        .wal(Options::new().segment_size(SEGMENT))
+        .purge_in_background(SEGMENT);
     let log = options.open_async(dir).await.expect("open");
     let mut stores = Vec::new();
     for group in 0..groups {

@@ -115,7 +115,11 @@ pub fn open_groups(dir: &Path, groups: u64) -> Box<dyn Groups> {
 }
 
 pub fn open_groups_compressing(dir: &Path, groups: u64) -> Box<dyn Groups> {
-    open_with(RaftOptions::new().first_start(true).wal(Options::new().compression(Compression::Always)), dir, groups)
+    open_with(
+        RaftOptions::new().first_start(true).wal(Options::new().compression(Compression::Always)),
+        dir,
+        groups,
+    )
 }
 
 fn open_with(options: RaftOptions, dir: &Path, groups: u64) -> Box<dyn Groups> {

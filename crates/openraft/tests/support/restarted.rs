@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use openraft::RaftTypeConfig;
+use seawall::groups::KeyScope;
 use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall_openraft::{GroupStore, Log, LogOptions};
 use tokio::sync::{Mutex, MutexGuard};
@@ -49,8 +50,9 @@ impl<C: RaftTypeConfig> Machine<C> {
     /// Makes unsynced writes durable, by syncing an unrelated record after them.
     pub async fn cover(&mut self) {
         let below = self.log.group_log().clone();
-        let append = move || seawall_test_support::raw_records::append(below.wal(), b"something else");
-        tokio::task::spawn_blocking(append).await.unwrap().unwrap();
+        let mut batch = below.batch();
+        batch.put(KeyScope::Log, b"something", b"else").unwrap();
+        tokio::task::spawn_blocking(move || below.commit(batch)).await.unwrap().unwrap();
     }
 }
 
