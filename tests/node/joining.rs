@@ -103,7 +103,7 @@ fn lost_snapshot_is_abandoned_after_deadline() {
     save(&mut group);
     group.member(1).restart();
     group.elect(1);
-    tick(&mut group);
+    group.tick_until_equal();
     let status = group.node(4).status();
     let mut asks = Message::default();
     asks.set_msg_type(MessageType::MsgAppendResponse);

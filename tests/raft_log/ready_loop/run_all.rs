@@ -171,6 +171,8 @@ fn groups_commit_while_their_checkpoints_wait_for_the_disk() {
     assert_eq!((applied, snapshots), (GROUPS, GROUPS), "a group has one unsaved state at a time");
 
     server.run_until(&mut members, is_compacted);
+    // A compaction is visible before the sync that it shares with its snapshot's record.
+    members[0].storage().log().sync().unwrap();
     let left = open(Arc::new(disk.crash(CrashStyle::LoseAll)));
     assert!(
         (1..=GROUPS)
