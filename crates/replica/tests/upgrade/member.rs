@@ -28,7 +28,8 @@ impl RequireInit for HostOptions {}
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [id, dir, addresses @ ..] = &args[..] else { return Err("usage: member ID DIR ADDRESS...".into()) };
-    let wal = Options::new().segment_size(1 << 20);
+    // The last release, which compiles this file too, has no `first_start`.
+    let wal = Options::new().segment_size(1 << 20).create_if_missing(true);
     let log = RaftOptions::new().node_id(id.parse()?).wal(wal).open(dir)?;
     let options = HostOptions::new().snapshot_every(10).timeout(std::time::Duration::from_secs(60));
     let options = options.require_init(std::env::var_os("OLD_PROTOCOL").is_none());
