@@ -130,7 +130,6 @@ impl WriteBatch {
     fn stage_ready(&mut self, group: u64, rd: &Ready, received: Option<ReceivedSnapshot>) -> Result<()> {
         let snapshot = rd.snapshot();
         let has_snapshot = snapshot.get_metadata().index != 0 || received.is_some();
-        let hard = rd.hs().map(Hard::of);
         let (nth, mut view) = self.view(group)?;
         if has_snapshot {
             let (at, conf) = position_and_members(snapshot.get_metadata());
@@ -139,20 +138,40 @@ impl WriteBatch {
             }
             view.install(&|index| self.groups.term(nth, index), at, conf)?;
         }
-        view.append(&|index| self.groups.term(nth, index), rd.entries())?;
-        if let Some(hard) = hard {
-            view.set_hard(hard)?;
-        }
+        self.check_ready(nth, &mut view, rd)?;
         if has_snapshot {
             let (_, before) = self.view(group)?;
             self.stage_install(group, snapshot, received, &before, &mut view)?;
         }
-        self.stage_entries(nth, rd.entries())?;
-        if let Some(hard) = hard {
-            self.stage_hard(group, hard)?;
-        }
+        self.stage_checked_ready(group, nth, rd)?;
         self.store_view(nth, view);
         Ok(())
+    }
+
+    /// Like [`WriteBatch::ready`], if nothing but keys will follow for this group in this batch. No
+    /// view is needed then, so only the HardState is decoded.
+    pub(in crate::raft) fn last_ready(&mut self, group: u64, rd: &Ready) -> Result<()> {
+        let nth = self.groups.existing(group)?;
+        if rd.snapshot().has_metadata() || self.views.get(nth).is_some_and(Option::is_some) {
+            return self.ready(group, rd);
+        }
+        let hard = self.groups.look(nth, |group| state_fields::hard_of(group.state()))?;
+        let mut view = View::new(self.extent(group, nth)?, Fixed { hard, ..Fixed::default() });
+        self.check_ready(nth, &mut view, rd)?;
+        self.stage_checked_ready(group, nth, rd)
+    }
+
+    /// Validates a Ready's entries and HardState, and adds them to the view.
+    #[inline(always)]
+    fn check_ready(&self, nth: usize, view: &mut View, rd: &Ready) -> Result<()> {
+        view.append(&|index| self.groups.term(nth, index), rd.entries())?;
+        rd.hs().map_or(Ok(()), |hard| view.set_hard(Hard::of(hard)))
+    }
+
+    #[inline(always)]
+    fn stage_checked_ready(&mut self, group: u64, nth: usize, rd: &Ready) -> Result<()> {
+        self.stage_entries(nth, rd.entries())?;
+        rd.hs().map_or(Ok(()), |hard| self.stage_hard(group, Hard::of(hard)))
     }
 
     /// Stages entries. Existing entries from the first new one on are replaced.

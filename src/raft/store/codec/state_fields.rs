@@ -125,6 +125,12 @@ pub(crate) fn fixed_of(state: &State) -> Fixed {
     }
 }
 
+/// Decodes only the HardState, from fields that are known to be valid.
+pub(crate) fn hard_of(state: &State) -> Hard {
+    let (at, bytes) = state.get(HARD).unwrap_or_default();
+    Hard { term: at.term, vote: number(bytes).unwrap_or(0), commit: at.index }
+}
+
 /// Decodes only the commit index, which is all that an append needs.
 pub(crate) fn commit_of(state: &State) -> u64 {
     state.get(HARD).map_or(0, |(at, _)| at.index)

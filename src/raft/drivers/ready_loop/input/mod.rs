@@ -317,7 +317,7 @@ impl ReadyLoop {
         Refusal::MayHaveLostData { group: self.writer.storage().id(), from }
     }
 
-    #[inline]
+    #[inline(always)]
     fn check_running(&mut self, raw: &RawNode<SafeStorage>) -> Result<(), Refusal> {
         self.check(raw).map_err(|e| self.stop(e))
     }

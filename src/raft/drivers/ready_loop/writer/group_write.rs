@@ -91,6 +91,7 @@ impl GroupWrite<'_> {
         }
         match self.writer.incoming.received(ready.snapshot()) {
             Some(received) => batch.ready_received(group, ready, received.clone())?,
+            None if self.writer.face == Face::ReadyLoop => batch.last_ready(group, ready)?,
             None => batch.ready(group, ready)?,
         }
         if self.writer.face == Face::Node { self.stage_for_node(batch, ready) } else { Ok(()) }
