@@ -31,6 +31,7 @@ cat >"$place/package/.cargo/config.toml" <<END
 [patch.crates-io]
 seawall = { path = "seawall-$version" }
 seawall-archive = { path = "seawall-archive-$version" }
+seawall-replica = { path = "seawall-replica-$version" }
 END
 
 # dependency SOURCE PACKAGE [MORE]: prints a line of a manifest.
