@@ -74,7 +74,8 @@ async fn a_voter_takes_over_from_a_coordinator_whose_disk_creates_no_files() {
     let GatedHost { partitions, gate, .. } = &hosts[0];
     partitions.init_new(GROUP + 1, [1]).await.unwrap();
     let filler = partitions.get(GROUP + 1).unwrap().stream();
-    gate.close("create", "");
+    // Only segments and snapshots have such names. An identity file would show the stall too.
+    gate.close("create", "00000000");
     while gate.hanging() == 0 {
         filler.append(&[[0; 4000]]).await.unwrap();
         sleep(Duration::from_millis(5)).await;
