@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::super::{Action, Step};
+use super::super::Step;
 use super::new_partition::init_new;
 use crate::application::clients::expect_apply_time;
 use crate::application::hooks::{Aim, next_moment};
@@ -88,8 +88,8 @@ async fn call_twice(world: &World, callers: [&Server; 2], group: &'static Incarn
     }
 }
 
-/// Hosts connect on demand, and the first call from a new directory is refused until the callee has
-/// called back. A founding leaves out such a voter, which would be a second fault.
+/// Hosts connect on demand, and after a partition only when their backoff ends. The first call from
+/// a new directory is refused until the callee has called back. A founding leaves out such a voter, which would be a second fault.
 async fn connect_all(world: &World) {
     for process in world.processes() {
         let asking = async move { Some(process.service()?.host.locate(UNKNOWN_GROUP).await) };
@@ -107,9 +107,7 @@ impl Step {
         if !scenario.uses_partitions || !can_spare_voter || world.forks() > 0 {
             return None;
         }
-        if world.plans(Action::replaces_volumes) {
-            connect_all(world).await;
-        }
+        connect_all(world).await;
         let group = world.plan_group(world.groups().len() as u64 + 1, &mut self.random);
         // The voters that stay healthy are all registered.
         group.placement().is_founded_by_majority = false;
