@@ -46,6 +46,12 @@ impl Identity {
         forced.last_of_majority
     }
 
+    /// Whether this replica's log ends with entries of the fork in which the sender leads.
+    pub(super) fn has_followed(&self, sender: SenderLog, step: &StepContext<'_>) -> bool {
+        let Some(own) = step.raft.fork_term else { return false };
+        fork_of(own) > 0 && are_of_one_fork(own, sender.term)
+    }
+
     /// Whether this replica has a recovery that no leader has completed, and `term` is of a history
     /// without it. For a sole voter, `rivals` decides.
     fn has_abandoned(&self, term: u64, step: &StepContext<'_>) -> bool {
@@ -62,5 +68,92 @@ impl Identity {
         self.credentials.electorate() == Electorate::Registered
             && fork_of(candidate.last_term) > fork_of(own)
             && candidate.last_index <= step.raft.applied
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Boot, IdentityEvent, RaftFacts};
+    use super::*;
+    use crate::identity::record::ReplicaRecord;
+    use crate::wire::cluster_id::ClusterId;
+    use crate::wire::registration::Registration;
+    use crate::wire::registry::{HistoryId, RegistryChange};
+    use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
+
+    const FORK: u64 = (1 << 32) + 5_000_000;
+
+    /// The backups end at entry 10. The recovery is entry 11, and its leader begins a history at 13.
+    /// Returns whether that leader would register a restored replica that starts with 12 entries.
+    fn is_registered_with(last_term: u64) -> bool {
+        let mut registry = None;
+        let mut begin = |index, history| {
+            let replicas = [(1, ReplicaId::from_hash(history))].into();
+            Registry::apply(
+                &mut registry,
+                index,
+                RegistryChange::Begin { history: HistoryId(history), replicas },
+            );
+            registry.clone()
+        };
+        let original = begin(2, 100);
+        let restored = begin(13, 200);
+        let boot = Boot {
+            member: 2,
+            group: 7,
+            incarnation: 1,
+            record: ReplicaRecord::restored(),
+            last_index: 12,
+            is_only_voter: false,
+            is_partition: false,
+            forced: None,
+            seed: 1,
+        };
+        let raft = RaftFacts {
+            last_index: 12,
+            applied: 10,
+            members_index: 2,
+            has_entries_to_apply: false,
+            leader: None,
+            is_quiescent: false,
+            is_leaving: false,
+            fork_term: Some(last_term),
+        };
+        let mut actions = Vec::new();
+        let mut identity = Identity::start(boot, &mut actions);
+        let cluster_id = ClusterId::new(9);
+        let stamp = Stamp { cluster_id, sender: Some(ReplicaId::from_hash(200)), to: Addressee::Nobody };
+        let request = IdentityEvent::Frame {
+            sender: FrameSender { member: 1, stamp },
+            kind: FrameKind::LeaderRequest,
+            log: Some(SenderLog { term: FORK + 2, last_term: 0, last_index: 0 }),
+        };
+        for event in [
+            IdentityEvent::Metadata { cluster_id, registry: original.as_ref(), voters: &[1, 2, 3] },
+            request,
+            IdentityEvent::RecordSynced,
+            IdentityEvent::Timeout(super::super::IdentityTimer::Announcement),
+            request,
+        ] {
+            identity.step(event, raft, &mut actions);
+        }
+        let announcement = actions.iter().find_map(|action| match action {
+            Action::Answer { message: Registration::Announce(announcement), .. } => Some(*announcement),
+            _ => None,
+        });
+        let mut leader = identity.credentials().clone();
+        leader.registry = restored;
+        leader.shares_history(identity.stamp(), announcement.unwrap())
+    }
+
+    #[test]
+    fn a_restored_replica_that_restarts_with_its_new_leaders_entry_is_registered() {
+        assert!(is_registered_with(FORK + 1));
+    }
+
+    #[test]
+    fn a_restored_replica_with_entries_of_another_history_is_not() {
+        assert!(!is_registered_with(3));
+        assert!(!is_registered_with(FORK + 1_000_000));
     }
 }

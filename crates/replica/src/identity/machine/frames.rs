@@ -33,7 +33,7 @@ impl Identity {
         }
         match self.judge(sender, kind.class()) {
             Judgement::Accept => self.accept(sender, kind, step),
-            Judgement::Misaddressed => self.answer_misaddressed(sender, kind, step),
+            Judgement::Misaddressed => self.answer_misaddressed(sender, kind, log, step),
             Judgement::Ignore => {}
         }
     }

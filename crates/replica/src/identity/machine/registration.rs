@@ -3,7 +3,7 @@
 
 use super::action::{IdentityFailure, IdentityTrouble};
 use super::timer::PROOF_OF_LIFE_TICKS;
-use super::{Action, FrameKind, Identity, IdentityTimer, StepContext};
+use super::{Action, FrameKind, Identity, IdentityTimer, SenderLog, StepContext};
 use crate::identity::credentials::Electorate;
 use crate::identity::record::{ReplicaRecord, Standing};
 use crate::wire::cluster_id::ClusterId;
@@ -30,6 +30,7 @@ impl Identity {
         &mut self,
         sender: FrameSender,
         kind: FrameKind,
+        log: Option<SenderLog>,
         step: &mut StepContext<'_>,
     ) {
         let is_from_leader = kind == FrameKind::LeaderRequest;
@@ -52,7 +53,12 @@ impl Identity {
         let was_displaced = self.is_displaced;
         let announcement = self.meet_registry(sender.stamp, kind, step);
         step.push(Action::Publish);
-        if let Some(announcement) = announcement {
+        if let Some(mut announcement) = announcement {
+            // After a restart, the restored log includes entries from this leader's history. Raft
+            // has matched all earlier ones, so nothing in it can be from beyond the fork.
+            if log.is_some_and(|log| self.has_followed(log, step)) {
+                announcement.restored_index = announcement.restored_index.and(Some(0));
+            }
             step.push(Action::Answer { to: sender, message: Registration::Announce(announcement) });
         }
         if self.is_displaced && !was_displaced {
