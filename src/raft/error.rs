@@ -39,10 +39,10 @@ pub enum Error {
         dir: PathBuf,
     },
 
-    /// A migration into this log was interrupted, so its groups may be incomplete.
+    /// A migration or a restore into this log was interrupted, so its groups may be incomplete.
     #[error(
-        "{dir}: a migration into this log was interrupted, so its groups may be incomplete. Open it with \
-         `RaftOptions::migrate`, which finishes the migration", dir = dir.display()
+        "{dir}: a migration or a restore into this log was interrupted, so its groups may be incomplete. Open it \
+         with `RaftOptions::migrate`, which finishes a migration, or restore it again", dir = dir.display()
     )]
     MigrationUnfinished {
         /// The directory.

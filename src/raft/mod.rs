@@ -64,7 +64,7 @@
 //! |---|---|
 //! | `store` | [`RaftLog`], [`GroupStorage`] and [`WriteBatch`]: each group's entries, state and snapshots |
 //! | `drivers` | [`ReadyLoop`], and [`Node`] on top of it |
-//! | `offline` | inspection, repair, a lost quorum and migration, while no driver runs |
+//! | `offline` | inspection, repair, a lost quorum, restores and migration, while no driver runs |
 //!
 //! `drivers` and `offline` import only `store` and `error`.
 
@@ -74,7 +74,7 @@ mod offline;
 mod store;
 
 pub use drivers::node;
-pub use offline::{lost_quorum, migration, repair};
+pub use offline::{lost_quorum, migration, repair, restore};
 
 /// The protobuf crate that encodes the messages of raft 0.7, in the version that raft uses.
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]

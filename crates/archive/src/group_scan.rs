@@ -1,4 +1,4 @@
-//! [`GroupScan`]: the last entry and the snapshot of each group in archived segments.
+//! [`GroupScan`]: the snapshot of each group in archived segments.
 //!
 //! The scan works from the labels of records, which no codec encodes, so it needs neither the log's
 //! codec nor the Raft layer. `docs/internals/format-groups.md` specifies the labels.
@@ -10,8 +10,7 @@ use seawall::groups::{Field, Position, State};
 
 use crate::error::Result;
 use crate::layout::archived_file_names::FileRef;
-use crate::restore_target::Cut;
-use crate::segment_walk::{Found, Scanned, walk};
+use crate::segment_walk::{Found, walk};
 
 /// The field in which a Raft group refers to its snapshot file.
 const SNAPSHOT: Field = Field::ALL[8];
@@ -25,9 +24,6 @@ pub(crate) struct GroupScan {
 
 #[derive(Debug, Default)]
 struct Group {
-    last_index: u64,
-    /// For each term, the lowest index that was seen with it.
-    terms: BTreeMap<u64, u64>,
     snapshot: Option<Snapshot>,
     is_openraft: bool,
 }
@@ -51,20 +47,20 @@ enum Evidence {
 }
 
 impl GroupScan {
-    /// Scans the next segment, up to `cut`. `read` fills a buffer from an offset of its file.
+    /// Scans the next segment. `read` fills a buffer from an offset of its file.
     pub(crate) fn add_segment(
         &mut self,
         file: &FileRef,
-        cut: Option<Cut>,
         read: impl Fn(u64, &mut [u8]) -> Result<()>,
-    ) -> Result<Scanned> {
-        walk(file, cut, read, |found| match found {
+    ) -> Result<()> {
+        walk(file, None, read, |found| match found {
             Found::Record(record) => {
                 let plain = || record.header.codec.map_or_else(|| record.verified_payload(), |_| None);
                 record.header.label.into_iter().for_each(|label| self.add_record(label, plain));
             }
             Found::Corruption => self.skip_corruption(),
-        })
+        })?;
+        Ok(())
     }
 
     /// Unreadable records may have replaced any group's snapshot.
@@ -75,10 +71,7 @@ impl GroupScan {
     /// `plain` returns the record's payload, unless it is encoded or corrupt.
     fn add_record<'a>(&mut self, label: Label, plain: impl Fn() -> Option<&'a [u8]>) {
         const ENTRY: u8 = 0x80;
-        const RELOCATED: u8 = 0xa0;
         const FIELD: u8 = 0xc0;
-        const PURGED: u8 = 0xd0;
-        const TRUNCATED: u8 = 0xd1;
         const STATE: u8 = 0xe0;
         const CREATED: u8 = 0xe1;
         const RESET: u8 = 0xe2;
@@ -93,20 +86,11 @@ impl GroupScan {
         }
         let group = self.groups.entry(label.stream).or_default();
         match label.kind {
-            ENTRY..RELOCATED => {
-                group.truncate_from(at.index);
-                group.include(at);
-            }
-            RELOCATED..FIELD | PURGED => group.include(at),
-            TRUNCATED => group.truncate_from(at.index),
-            STATE | CREATED | RESET => {
-                group.include(before);
-                match plain().and_then(State::of_record) {
-                    Some(state) => group.set_state(&state),
-                    None if label.kind == RESET => group.snapshot = Snapshot::new(before, Evidence::Reset),
-                    None => {}
-                }
-            }
+            STATE | CREATED | RESET => match plain().and_then(State::of_record) {
+                Some(state) => group.set_state(&state),
+                None if label.kind == RESET => group.snapshot = Snapshot::new(before, Evidence::Reset),
+                None => {}
+            },
             kind if kind == FIELD + SNAPSHOT.number() => group.snapshot = Snapshot::of_field(at, plain()),
             kind => group.is_openraft |= kind == FIELD + OPENRAFT.number(),
         }
@@ -114,11 +98,6 @@ impl GroupScan {
 
     pub(crate) fn has_groups(&self) -> bool {
         !self.groups.is_empty()
-    }
-
-    /// Each group's last entry, or the last purged one if it has none.
-    pub(crate) fn last_entries(&self) -> BTreeMap<u64, Position> {
-        self.groups.iter().map(|(id, group)| (*id, group.last())).collect()
     }
 
     /// The groups that refer to a snapshot which is not among `files`.
@@ -143,23 +122,6 @@ impl GroupScan {
 }
 
 impl Group {
-    fn include(&mut self, entry: Position) {
-        self.last_index = self.last_index.max(entry.index);
-        let first = self.terms.entry(entry.term).or_insert(entry.index);
-        *first = entry.index.min(*first);
-    }
-
-    fn truncate_from(&mut self, index: u64) {
-        if index <= self.last_index {
-            self.terms.retain(|_, first| *first < index);
-        }
-        self.last_index = index.saturating_sub(1);
-    }
-
-    fn last(&self) -> Position {
-        Position { index: self.last_index, term: self.terms.last_key_value().map_or(0, |(term, _)| *term) }
-    }
-
     fn set_state(&mut self, state: &State) {
         self.snapshot = state.get(SNAPSHOT).and_then(|(at, bytes)| Snapshot::of_field(at, Some(bytes)));
         self.is_openraft = state.get(OPENRAFT).is_some();

@@ -9,7 +9,6 @@ use std::time::SystemTime;
 
 use seawall::format::block::BLOCK_HEADER;
 use seawall::format::superblock::Superblock;
-use seawall::groups::Position;
 use seawall::io::{Access, Disk, File, read_exact_at, write_all_at};
 use seawall::{Lsn, Options, UnfinishedBackup};
 
@@ -24,7 +23,6 @@ use crate::layout::parts::Parts;
 use crate::layout::restore_point::{Point, PointId};
 use crate::local_archiver_state;
 use crate::restore_target::{self, Cut, Moment, Target};
-use crate::segment_walk::Scanned;
 use crate::state_age::{self, StateAge};
 use crate::status_and_verify::Progress;
 use crate::store::{Client, Store};
@@ -61,7 +59,7 @@ pub fn moments(store: &dyn Store) -> Result<Vec<(Lsn, SystemTime)>> {
 ///
 /// The restored log has the identity of the archived one, and archives on a new timeline. It is
 /// marked as restored: when a `RaftLog` opens it, its members neither vote nor campaign until they
-/// have caught up with what they had acknowledged. See [`Plan::for_node`] for a whole cluster.
+/// have caught up with what they had acknowledged.
 ///
 /// A log that keeps a checkpoint is restored with [`Plan::for_state`] instead.
 ///
@@ -82,8 +80,6 @@ pub struct Plan<'a> {
     has_state: bool,
     /// That of the restore point, with the checkpoint for the restored log.
     superblock: Superblock,
-    /// The node to restore for, if the whole cluster is being restored.
-    node: Option<u64>,
     is_forced: bool,
     max_memory: u64,
     segments: Vec<FileRef>,
@@ -137,7 +133,6 @@ impl<'a> Plan<'a> {
             has_state: false,
             superblock: target.manifest.contents.superblock,
             target,
-            node: None,
             is_forced: false,
             max_memory: DEFAULT_MEMORY,
             segments,
@@ -188,27 +183,6 @@ impl<'a> Plan<'a> {
 
     fn client(&self) -> Client<'a> {
         self.catalog.client()
-    }
-
-    /// Restores the log for node `id` of a cluster whose nodes are *all* restored from this plan.
-    ///
-    /// The log's owner becomes `id`, and the log is not marked as restored, so its members vote at
-    /// once. That is safe only if no node of the old cluster ever runs again. Group membership is
-    /// not changed.
-    ///
-    /// ```no_run
-    /// use seawall_archive::{Directory, Moment, Plan};
-    ///
-    /// fn main() -> Result<(), Box<dyn std::error::Error>> {
-    ///     let store = Directory::open("/mnt/backup/node-2")?;
-    ///     Plan::new(&store, Moment::Latest)?.for_node(1).restore("/restore/node-1", |_| {})?;
-    ///     Ok(())
-    /// }
-    /// ```
-    #[must_use]
-    pub fn for_node(mut self, id: u64) -> Self {
-        self.node = Some(id);
-        self
     }
 
     /// Restores even a state that is not consistent, instead of failing with
@@ -312,7 +286,6 @@ impl<'a> Plan<'a> {
             oldest: ids().next().unwrap_or(archived.oldest),
             newest: ids().next_back(),
             durable: end,
-            owner: self.node.or(archived.owner),
             ..archived
         };
         let restored = Restored {
@@ -335,7 +308,7 @@ impl<'a> Plan<'a> {
                 let before = ends.filter(|end| *end <= corrupt.lsns.start).max().unwrap_or(Lsn::ZERO);
                 return Err(StateProblem::Gap { before, after: corrupt.lsns.end }.into());
             }
-        } else if self.node.is_none() {
+        } else {
             // The mark keeps Raft members from voting until they have caught up. Every kind of log
             // is marked, so safety does not depend on knowing the kind.
             seawall::LostData::set(&*disk)?;
@@ -433,25 +406,6 @@ impl<'a> Plan<'a> {
             groups => Err(Error::MissingSnapshots { groups }),
         }
     }
-
-    /// The last entry of each group in the planned state. This downloads the segments, one at a
-    /// time, and needs no codec. A [`Moment::Below`] is rounded down to a whole block.
-    ///
-    /// # Errors
-    /// [`Error::Damaged`]; [`Error::Store`].
-    #[doc(hidden)]
-    pub fn last_entries(&self) -> Result<BTreeMap<u64, Position>> {
-        let mut download = Download::of(self.client(), &self.parts, self.segments.iter(), self.max_memory)?;
-        let mut scan = GroupScan::default();
-        for segment in &self.segments {
-            let contents = download.buffer(segment)?;
-            let read = |offset, bytes: &mut [u8]| contents.read_at(offset, bytes);
-            if scan.add_segment(segment, self.target.cut, read)? == Scanned::UpToCut {
-                break;
-            }
-        }
-        Ok(scan.last_entries())
-    }
 }
 
 fn scan_groups(disk: &dyn Disk, log: &Truncated) -> Result<GroupScan> {
@@ -459,7 +413,7 @@ fn scan_groups(disk: &dyn Disk, log: &Truncated) -> Result<GroupScan> {
     for segment in log.segments.iter().chain(&log.split) {
         let path = disk.path_of(segment.name());
         let file = disk.open(segment.name(), Access::Read).map_err(Error::io("open", &path))?;
-        scan.add_segment(segment, None, |offset, bytes| {
+        scan.add_segment(segment, |offset, bytes| {
             read_exact_at(&*file, bytes, offset).map_err(Error::io("read", &path))
         })?;
     }

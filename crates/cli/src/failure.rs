@@ -24,6 +24,15 @@ impl Failure {
             Failure::Undone(_) => 2,
         }
     }
+
+    /// Puts the subject of the failure before its message.
+    #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+    pub(crate) fn in_context(self, subject: impl fmt::Display) -> Failure {
+        match self {
+            Failure::Damaged(why) => Failure::Damaged(format!("{subject}: {why}")),
+            Failure::Undone(why) => Failure::Undone(format!("{subject}: {why}")),
+        }
+    }
 }
 
 impl fmt::Display for Failure {
@@ -122,6 +131,24 @@ impl From<seawall::raft::lost_quorum::RecoverError> for Failure {
                 "group {group}: the directory belongs to no node, so it is unknown which member this replica is: give its node \
                  id with --node-id"
             )),
+            other => Failure::Undone(other.to_string()),
+        }
+    }
+}
+
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+impl From<seawall::raft::restore::RestoreError> for Failure {
+    fn from(e: seawall::raft::restore::RestoreError) -> Self {
+        use seawall::raft::restore::RestoreError;
+        match e {
+            RestoreError::Storage(e) => e.into(),
+            RestoreError::Losses(losses) => {
+                let lines: String = losses.iter().map(|loss| format!("\n  {loss}")).collect();
+                Failure::Undone(format!(
+                    "the restore would lose data:{lines}\nNothing was written. Add the missing copies, or add \
+                     --accept-loss on every machine"
+                ))
+            }
             other => Failure::Undone(other.to_string()),
         }
     }

@@ -1,7 +1,7 @@
 //! The `seawall` command: argument parsing and dispatch.
 //!
 //! All commands except `repair`, `recover` and `purge` leave the log unchanged, and the inspection
-//! commands take no lock, so they work while a writer is running. `bench`, `upgrade` and
+//! commands take no lock, so they work while a writer is running. `bench`, `restore`, `upgrade` and
 //! `import-raft-engine` write new logs; the last two lock their source.
 //!
 //! Exit status: 0 on success, 1 if the log is corrupt, 2 if the command could not be carried out, 3
@@ -42,6 +42,8 @@ mod recover;
 mod repair;
 mod replica_display;
 mod report;
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+mod restore;
 mod space_usage;
 mod stream_display;
 mod style;
@@ -123,6 +125,16 @@ enum Command {
     /// first, and can be undone
     #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
     Recover(recover::Args),
+    /// Write one member's log from the backups or archives of a whole Raft cluster
+    ///
+    /// Stop all members of the original cluster for good. Then run this on each member's machine,
+    /// with the copies of ALL members. Each group is taken from its most advanced copy, and every
+    /// member of the group gets the same entries. The copies are not changed.
+    ///
+    /// Exit status: 0 the log is written; 1 a copy is corrupt; 2 the command could not be carried
+    /// out, or would lose data.
+    #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+    Restore(restore::Args),
     /// Inspect or verify an archive, or restore a log from it to a point in time
     ///
     /// An application writes an archive, to a directory or a bucket, with the package
@@ -165,6 +177,9 @@ enum Command {
     #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
     #[command(hide = true)]
     Recover(disabled_commands::Args),
+    #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
+    #[command(hide = true)]
+    Restore(disabled_commands::Args),
     #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
     #[command(hide = true)]
     Upgrade(disabled_commands::Args),
@@ -232,11 +247,15 @@ fn run(args: &Args) -> Result<Health, Failure> {
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
         Command::Recover(recover) => recover::run(recover, format),
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+        Command::Restore(restore) => restore::run(restore, format),
+        #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
         Command::Upgrade(upgrade) => upgrade::run(upgrade, format),
         #[cfg(feature = "import-raft-engine")]
         Command::ImportRaftEngine(import) => import::run(import, format),
         #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
         Command::Recover(_) => Err(disabled_commands::command("recover", "raft-protobuf")),
+        #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
+        Command::Restore(_) => Err(disabled_commands::command("restore", "raft-protobuf")),
         #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
         Command::Upgrade(_) => Err(disabled_commands::command("upgrade", "raft-protobuf")),
         #[cfg(not(feature = "import-raft-engine"))]

@@ -114,6 +114,20 @@ pub(crate) fn likely_kind(dir: &Path, log: &LogView) -> Kind {
     kind_by_first(64, dir, log)
 }
 
+/// Fails for a log whose groups are not those of the raft crate. If this build lacks the log's
+/// codec, it cannot tell, and the caller's own read reports the missing codec.
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+pub(crate) fn refuse_other_protocol(dir: &Path) -> Result<(), Failure> {
+    let is_foreign = |log| kind(dir, &log) == Kind::Groups && can_read_groups(&log);
+    if crate::open_log_view::open_damaged(dir).is_ok_and(is_foreign) {
+        let dir = dir.display();
+        return Err(Failure::Undone(format!(
+            "{dir} holds groups of another protocol: this is for groups of the raft crate"
+        )));
+    }
+    Ok(())
+}
+
 /// Whether the view has the codecs and keys that the log's groups need.
 pub(crate) fn can_read_groups(log: &LogView) -> bool {
     GroupView::readable(log).ok().is_none_or(|groups| groups.missing.is_none())

@@ -40,6 +40,8 @@ const MAIL_ZONES: [&str; 8] = ["EST", "EDT", "CST", "CDT", "MST", "MDT", "PST", 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum TimeError {
     Unreadable,
+    /// A time relative to now, where several machines must agree.
+    Relative,
     UnknownZone(String),
     /// The zone's name and the offsets that it can mean at that time.
     AmbiguousZone(String, BTreeSet<Offset>),
@@ -52,6 +54,7 @@ impl std::fmt::Display for TimeError {
                 "give a time in UTC (\"2026-12-21 03:00:00\"), with an offset (2026-12-21T04:00:00+01:00), in \
                  seconds since 1970 (@1797822000), or relative to now (\"10 minutes ago\")",
             ),
+            TimeError::Relative => f.write_str("give a date and time, because now differs between the machines"),
             TimeError::UnknownZone(zone) => {
                 write!(f, "{zone} is not a time zone that has this date and time: give an offset such as +01:00")
             }
@@ -69,6 +72,15 @@ impl std::error::Error for TimeError {}
 pub(crate) fn parse(text: &str) -> Result<u64, TimeError> {
     let time = instant(text, &Timestamp::now().to_zoned_datetime(TimeZone::system()))?;
     u32::try_from(time.as_second()).map(u64::from).map_err(|_| TimeError::Unreadable)
+}
+
+/// Like [`parse`], for a time that must mean the same on every machine.
+#[cfg_attr(not(any(feature = "raft-protobuf", feature = "raft-prost")), allow(dead_code))]
+pub(crate) fn parse_absolute(text: &str) -> Result<u64, TimeError> {
+    if text.to_uppercase().contains(" AGO") {
+        return Err(TimeError::Relative);
+    }
+    parse(text)
 }
 
 /// `now` is in this machine's zone, which decides the meaning of its own abbreviations.

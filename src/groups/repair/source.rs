@@ -209,6 +209,23 @@ impl<'a> StoredGroup<'a> {
         Some(EntryCopy { kind, date, record: segment.decode(stored).ok()? })
     }
 
+    /// Reads all entries in order, and stops at the first that is corrupt.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn for_each_entry<E: From<Error>>(
+        self,
+        mut each: impl FnMut(Position, EntryKind, &[u8]) -> std::result::Result<(), E>,
+    ) -> std::result::Result<(), E> {
+        let misplaced = || Error::internal("a group's index names another record than its entry");
+        for index in self.contents.first_index()..self.contents.end_index() {
+            let (segment, lsn) = self.locate(index).ok_or_else(misplaced)?;
+            let term = self.contents.term(index).ok_or_else(misplaced)?;
+            let record = segment.read(lsn).map_err(Error::from)?;
+            let kind = entry_kind(record.label(), self.id, index, term).ok_or_else(misplaced)?;
+            each(Position { index, term }, kind, record.payload())?;
+        }
+        Ok(())
+    }
+
     /// The copy that `theirs` has of an entry of this group, checked against what remains of it.
     pub(super) fn copy_from(self, theirs: StoredGroup<'_>, at: Position) -> Result<EntryCopy, &'static str> {
         match theirs.contents.term(at.index) {

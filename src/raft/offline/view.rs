@@ -124,6 +124,10 @@ impl RaftView {
         self.groups.get(group).map(Recovered::of)
     }
 
+    pub(super) fn below(&self) -> &GroupView {
+        &self.groups
+    }
+
     pub(in crate::raft) fn contents(&self) -> impl Iterator<Item = (u64, &GroupContents)> {
         self.groups.contents()
     }

@@ -26,7 +26,7 @@ use crate::raft::error::{Error, Result, StartProblem};
 
 const VERSION: u8 = 1;
 
-fn encode(id: u64) -> Vec<u8> {
+pub(in crate::raft) fn encode(id: u64) -> Vec<u8> {
     [&[VERSION][..], &id.to_le_bytes()].concat()
 }
 

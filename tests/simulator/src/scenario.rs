@@ -135,9 +135,18 @@ impl Scenario {
 
     /// The options of a member's log, without its id.
     pub fn wal_options(&self, member: u64) -> Options {
+        self.options_with_keys_of(member..=member)
+    }
+
+    /// The options of a tool that reads the logs of all hosts.
+    pub fn restore_options(&self) -> Options {
+        self.options_with_keys_of(1..=self.hosts).threads(false)
+    }
+
+    fn options_with_keys_of(&self, members: std::ops::RangeInclusive<u64>) -> Options {
         let options = Options::new().segment_size(self.segment_size).compression(self.compression);
         if self.is_encrypted {
-            return options.encryption(crate::environment::keys::encryption_of(member));
+            return options.encryption(crate::environment::keys::encryption_of(members));
         }
         options
     }

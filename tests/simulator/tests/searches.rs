@@ -20,6 +20,7 @@ const RARE_STATES: &[(&str, &str)] = &[
         "a mistaken recovery follows an earlier fork",
         "restore-majority,drill-mistaken-recovery --first-seed 40677",
     ),
+    ("a restored host has only some of the groups", "drill-restore"),
     ("unequal backups are restored", "drill-restore"),
     ("two foundings meet only at their common voters", "drill-rival-inits"),
     ("a call on a disk fails: Read", "disk-error"),

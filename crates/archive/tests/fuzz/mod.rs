@@ -108,7 +108,6 @@ pub fn archive_manifests(input: &[u8]) -> bool {
             drop(restore(Moment::At(*range.start())));
         }
     }
-    drop(Plan::new(&store, Moment::Latest).and_then(|plan| plan.last_entries()));
     drop(verify(&store, |_| {}));
     drop(restore(Moment::Below(Lsn::new(u64::from(*layout) * 250))));
     restore(Moment::Latest).is_ok()

@@ -21,13 +21,13 @@ pub(crate) struct Location {
 }
 
 impl Location {
-    pub(super) fn new(archive: PathBuf, endpoint: Option<String>) -> Location {
+    pub(crate) fn new(archive: PathBuf, endpoint: Option<String>) -> Location {
         Location { archive, endpoint }
     }
 
     /// Converts an error from this location's `store`. If the archive does not have the requested
     /// time or LSN, the message says where it begins, or that there is no archive.
-    pub(super) fn failed(&self, store: &dyn Store, e: Error) -> Failure {
+    pub(crate) fn failed(&self, store: &dyn Store, e: Error) -> Failure {
         if !matches!(e, Error::NoMoment) {
             return e.into();
         }
@@ -59,7 +59,7 @@ impl Location {
     }
 
     /// Opens the store. A missing directory is not created.
-    pub(super) fn open(&self) -> Result<Box<dyn Store>, Failure> {
+    pub(crate) fn open(&self) -> Result<Box<dyn Store>, Failure> {
         let refuse = |why: &str| self.refuse(&why);
         match self.archive.to_str().and_then(|text| text.split_once("://")) {
             Some((scheme @ ("s3" | "gs" | "az"), rest)) => self.open_bucket(scheme, rest),
@@ -86,7 +86,7 @@ impl Location {
 
     /// The directory whose owner and group permissions a restored log gets. Every archive has it.
     /// For a bucket it does not exist.
-    pub(super) fn permissions_template(&self) -> PathBuf {
+    pub(crate) fn permissions_template(&self) -> PathBuf {
         self.archive.join("moments")
     }
 }

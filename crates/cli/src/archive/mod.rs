@@ -2,12 +2,11 @@
 
 #[cfg(feature = "cloud")]
 mod cloud;
-mod compare;
 pub(crate) mod keys;
 mod list;
-mod location;
-mod print;
-mod restore;
+pub(crate) mod location;
+pub(crate) mod print;
+pub(crate) mod restore;
 mod restored_member_check;
 mod status;
 mod verify;
@@ -63,13 +62,6 @@ pub(crate) enum Command {
         #[command(flatten)]
         location: Location,
     },
-    /// Show the term and index of each group's last entry, and which archive reaches furthest
-    ///
-    /// Give the archives of all members of a cluster. This downloads their logs, but writes nothing
-    /// and needs no codec.
-    ///
-    /// Exit status: 0 all archives were compared; 1 some could not be read; 2 none could.
-    Compare(compare::Args),
     /// Restore the log as it was at a given second or LSN
     ///
     /// All groups and streams are restored to the same instant, and every byte is checked against
@@ -96,7 +88,6 @@ pub(crate) fn run(command: &Command, format: Format) -> Result<Health, Failure> 
         Command::List { location } => list::run(location, format),
         Command::Verify { location } => verify::run(location, format),
         Command::Keys { location } => keys::run(location, format),
-        Command::Compare(args) => compare::run(args, format),
         Command::Restore(args) => restore::run(args, format),
         Command::Promote { location, timeline } => {
             let store = &*location.open()?;

@@ -22,7 +22,7 @@ pub(super) fn utc(time: SystemTime) -> String {
     time::utc(seconds(time))
 }
 
-pub(super) fn point((end, time): (Lsn, SystemTime)) -> String {
+pub(crate) fn point((end, time): (Lsn, SystemTime)) -> String {
     format!("{}  up to LSN {end}", utc(time))
 }
 
@@ -110,7 +110,7 @@ pub(super) fn coverage(ranges: &[RangeInclusive<SystemTime>], timelines: &[Timel
 }
 
 /// Runs `work` with a progress bar, unless the output is JSON.
-pub(super) fn with_progress<T>(
+pub(crate) fn with_progress<T>(
     label: &'static str,
     format: Format,
     work: impl FnOnce(&mut dyn FnMut(Progress)) -> T,

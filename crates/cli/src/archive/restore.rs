@@ -53,13 +53,6 @@ pub(crate) struct Args {
     /// Restore from this timeline instead of the current one
     #[arg(long, value_name = "NUMBER")]
     timeline: Option<u32>,
-    /// Restore the log for this NODE of a Raft cluster whose nodes are ALL restored from this
-    /// archive, to the same time
-    ///
-    /// Its members vote at once. Without this option they wait until the other members have brought
-    /// them up to date. The guide's chapter on restoring Raft members has the steps.
-    #[arg(long, value_name = "NODE", conflicts_with = "state")]
-    whole_cluster: Option<u64>,
     /// Restore even if --below may split a batch, or a Raft group lacks its snapshot
     #[arg(long)]
     force: bool,
@@ -86,7 +79,7 @@ impl Args {
 }
 
 /// The state at the end of a second since 1970.
-pub(super) fn end_of(second: u64) -> Moment {
+pub(crate) fn end_of(second: u64) -> Moment {
     Moment::At(last_instant_of(second))
 }
 
@@ -113,9 +106,6 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     }
     if plan.needs_state_age() {
         return Err(Error::NeedsStateAge.into());
-    }
-    if let Some(node) = args.whole_cluster {
-        plan = plan.for_node(node);
     }
     if let Some(mib) = args.max_memory_mib {
         plan = plan.max_memory(u64::from(mib) << 20);
@@ -145,15 +135,15 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let new = NewLog::beside(dir, &location.permissions_template(), STAGING)?;
     let restored = with_progress("restoring", format, |progress| plan.restore(new.at(), progress));
     let restored = restored.map_err(|e| location.failed(store, e))?;
-    let replicas = prepare(new.at(), plan.is_raft(), args.whole_cluster)?;
+    let replicas = prepare(new.at(), plan.is_raft())?;
     accept(restored, &replicas, args)?;
     new.place()?;
     let result = json!({
         "end_lsn": restored.end.get(), "segments": restored.segments, "bytes": restored.bytes, "done": true,
-        "waiting_groups": replicas.waiting, "removed_groups": replicas.removed,
+        "waiting_groups": replicas.waiting,
         "may_split_batch": restored.may_split_batch,
         "missing_snapshots": restored.missing_snapshots.max(replicas.lacking_snapshots.len()),
-        "marked_restored": args.whole_cluster.is_none() && args.state_age().is_none(),
+        "marked_restored": args.state_age().is_none(),
     });
     match (document.as_object_mut(), result) {
         (Some(fields), Value::Object(result)) if format == Format::Json => {
@@ -187,7 +177,7 @@ fn print_result(dir: &Path, restored: Restored, replicas: &Replicas) {
     if replicas.waiting > 0 {
         say!(
             "{} Raft groups are marked: this member neither votes nor campaigns in them until it has \
-             caught up. If no other node is left, see --whole-cluster",
+             caught up. If no other node is left, see `seawall restore`",
             replicas.waiting
         );
     }
@@ -196,9 +186,6 @@ fn print_result(dir: &Path, restored: Restored, replicas: &Replicas) {
             "The log's groups cannot be read without their key or codec. The log is marked as restored: once the application \
              opens it, its Raft members neither vote nor campaign until they have caught up"
         );
-    }
-    if replicas.removed > 0 {
-        say!("{} groups were left out, because this node is not a member of them", replicas.removed);
     }
     say!(
         "To check the result:\n  seawall inspect {0}{1}\n  seawall verify {0}{1}",

@@ -66,9 +66,6 @@ fn print_text(status: &Status, age: &str) {
              and give the log more disk space or a higher `keep_until_saved`."
         );
     }
-    if status.owner.is_some() || status.snapshots > 0 {
-        say!("Times and LSNs do not show which Raft member is furthest; `seawall archive compare` does.");
-    }
     if status.damaged > 0 {
         let damaged = status.damaged;
         let all = status.moments;

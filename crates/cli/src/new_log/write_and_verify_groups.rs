@@ -269,8 +269,5 @@ fn differs(group: u64, what: &str) -> Failure {
 }
 
 pub(crate) fn in_group(group: u64, e: Failure) -> Failure {
-    match e {
-        Failure::Damaged(why) => Failure::Damaged(format!("group {group}: {why}")),
-        Failure::Undone(why) => Failure::Undone(format!("group {group}: {why}")),
-    }
+    e.in_context(format_args!("group {group}"))
 }

@@ -33,7 +33,7 @@ pub(crate) struct Args {
     #[arg(long, value_delimiter = ',', requires = "voters")]
     pub(super) drop_learners: Vec<u64>,
     /// Without --voters: let groups that may have lost data vote with the data that they have. Only
-    /// for an only voter, or a cluster that was restored as a whole. With --voters: recover even if
+    /// for an only voter, or an openraft cluster that was restored as a whole. With --voters: recover even if
     /// they are a majority, because they are restored or copied hosts of seawall-replica
     #[arg(long)]
     pub(super) restored: bool,
@@ -46,6 +46,9 @@ pub(crate) struct Args {
     /// Apply the recovery
     #[arg(long, requires = "change")]
     pub(super) yes: bool,
+    /// Apply the recovery even if another DIR shows that it loses data
+    #[arg(long, requires = "voters")]
+    pub(super) accept_loss: bool,
     /// With a single DIR: the directory for the undo copies; by default DIR/repair-<n>
     #[arg(long)]
     pub(super) undo_dir: Option<PathBuf>,

@@ -38,6 +38,8 @@ pub(super) enum Outcome {
         in_dir: usize,
         recovery: Box<Recovery>,
         warnings: Vec<String>,
+        /// What another given directory shows to be lost.
+        losses: Vec<String>,
     },
 }
 
@@ -66,6 +68,10 @@ impl<'a> Decision<'a> {
         matches!(self.outcome, Outcome::Skipped(_))
     }
 
+    pub(super) fn loses_data(&self) -> bool {
+        matches!(&self.outcome, Outcome::Recover { losses, .. } if !losses.is_empty())
+    }
+
     pub(super) fn removes_members(&self) -> bool {
         let Outcome::Recover { recovery, .. } = &self.outcome else { return false };
         let (before, after) = (&recovery.forced().before, recovery.after());
@@ -74,15 +80,9 @@ impl<'a> Decision<'a> {
     }
 }
 
-/// Raft's up-to-date rule: last term, then last index, both without an unfinished recovery. Ties go
-/// to a replica that has such a recovery, then to a voter, and then to the higher commit index.
 fn most_advanced(replicas: &[Found<'_>], counts: impl Fn(&Replica) -> bool) -> Option<usize> {
-    let rank = |replica: &Replica| {
-        let is_voter = replica.node.is_some_and(|node| replica.members.voters.contains(&node));
-        (replica.replicated_progress(), replica.progress(), is_voter, replica.state.commit)
-    };
     let candidates = replicas.iter().enumerate().filter(|(_, found)| counts(found.replica));
-    candidates.max_by_key(|(_, found)| rank(found.replica)).map(|(at, _)| at)
+    candidates.max_by_key(|(_, found)| found.replica.rank()).map(|(at, _)| at)
 }
 
 fn outcome(args: &Args, replicas: &[Found<'_>], best: usize) -> Result<Outcome, Failure> {
@@ -115,7 +115,8 @@ fn outcome(args: &Args, replicas: &[Found<'_>], best: usize) -> Result<Outcome, 
         ))),
         Ok(recovery) => {
             let warnings = warnings(args, replicas, replica, &recovery);
-            Ok(Outcome::Recover { in_dir, recovery: Box::new(recovery), warnings })
+            let losses = losses(args, replicas, replica, &recovery);
+            Ok(Outcome::Recover { in_dir, recovery: Box::new(recovery), warnings, losses })
         }
         // With --all-groups, these errors skip one group and do not stop the others.
         Err(
@@ -185,12 +186,7 @@ fn warnings(args: &Args, replicas: &[Found<'_>], written: &Replica, recovery: &R
         ));
     }
     for other in replicas {
-        if other.replica.replicated_progress() > written.replicated_progress() {
-            warnings.push(format!(
-                "{} is more advanced, and its node is not among the new voters: what only it has is lost. Name it in --voters",
-                args.path(other.dir)
-            ));
-        } else if has_stale_recovery(other.replica, written) {
+        if has_stale_recovery(other.replica, written) {
             warnings.push(format!(
                 "{} has an earlier recovery, and lacks entries of this replica: reset its replica of this group once \
                  the group has a leader",
@@ -216,15 +212,38 @@ fn warnings(args: &Args, replicas: &[Found<'_>], written: &Replica, recovery: &R
              entries. If one of them survived, give its directory, too"
         ));
     }
-    let equal = |replica: &Replica| replica.progress() == written.progress();
-    let are_all_equal = unseen.is_empty() && replicas.iter().all(|Found { replica, .. }| equal(replica));
-    // Restored hosts elect only the recovered replica.
-    if voters.len() > 2 && !are_all_equal && !args.restored {
-        warnings.push(
-            "a majority of the new voters can elect a leader without this replica, and lose what only it has: name it alone in \
-             --voters, and add the others as members afterwards"
-                .to_owned(),
-        );
+    if !unseen.is_empty() && may_be_outvoted(args, recovery) {
+        warnings.push(OUTVOTED.to_owned());
     }
     warnings
+}
+
+const OUTVOTED: &str = "a majority of the new voters can elect a leader without this replica, and lose what only it has: \
+                        name it alone in --voters, and add the others as members afterwards";
+
+/// Restored hosts elect only the recovered replica.
+fn may_be_outvoted(args: &Args, recovery: &Recovery) -> bool {
+    recovery.after().voters.len() > 2 && !args.restored
+}
+
+fn losses(args: &Args, replicas: &[Found<'_>], written: &Replica, recovery: &Recovery) -> Vec<String> {
+    let mut losses = Vec::new();
+    let mut lagging_voters = 0;
+    let voters = &recovery.after().voters;
+    for Found { dir, replica } in replicas {
+        if replica.replicated_progress() > written.replicated_progress() {
+            losses.push(format!(
+                "{} is more advanced, and its node is not among the new voters: what only it has is lost. Name it in --voters",
+                args.path(*dir)
+            ));
+        } else if replica.replicated_progress() < written.replicated_progress()
+            && replica.node.is_some_and(|node| voters.contains(&node))
+        {
+            lagging_voters += 1;
+        }
+    }
+    if 2 * lagging_voters > voters.len() && may_be_outvoted(args, recovery) {
+        losses.push(OUTVOTED.to_owned());
+    }
+    losses
 }

@@ -22,8 +22,9 @@ use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::open_log_view;
 use crate::output::{Format, say};
+use crate::phrases::list;
 use crate::repair::log_and_undo_dirs::open;
-use crate::space_usage::{self, Kind};
+use crate::space_usage;
 
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let of_one = [("--undo-dir", args.undo_dir.is_some()), ("--node-id", args.node_id.is_some())];
@@ -41,11 +42,19 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     empty_voters::check(args, &surveys, &mut decisions)?;
     marked_voters::check(args, &surveys, &mut decisions)?;
     restored_voters::check(args, &surveys, &mut decisions)?;
-    let done = if args.yes { apply(args, &surveys, &decisions)? } else { Vec::new() };
+    let losing: Vec<u64> = decisions.iter().filter(|it| it.loses_data()).map(|it| it.group).collect();
+    let is_refused = args.yes && !losing.is_empty() && !args.accept_loss;
+    let done = if args.yes && !is_refused { apply(args, &surveys, &decisions)? } else { Vec::new() };
     if format == Format::Json {
         say!("{:#}", print::document(args, &decisions, &done));
     } else {
         print::text(args, &decisions, &done);
+    }
+    if is_refused {
+        return Err(Failure::Undone(format!(
+            "the recovery would lose data of {}. Change --voters as the plan says, or add --accept-loss",
+            list("group", &losing)
+        )));
     }
     let has_skipped = decisions.iter().any(Decision::is_skipped);
     Ok(if args.yes && has_skipped { Health::Damaged } else { Health::Good })
@@ -58,17 +67,7 @@ fn surveys(args: &Args) -> Result<Vec<Survey>, Failure> {
     }
     let mut surveys: Vec<Survey> = Vec::new();
     for dir in &args.dirs {
-        // If this build lacks the log's codec, it cannot tell whether the groups are Raft groups.
-        // `Survey::of` below then reports the missing codec.
-        let is_foreign =
-            |log| space_usage::kind(dir, &log) == Kind::Groups && space_usage::can_read_groups(&log);
-        if open_log_view::open_damaged(dir).is_ok_and(is_foreign) {
-            let why = format!(
-                "{} holds groups of another protocol: this is for groups of the raft crate",
-                dir.display()
-            );
-            return Err(Failure::Undone(why));
-        }
+        space_usage::refuse_other_protocol(dir)?;
         let survey = match args.all_groups {
             true => Survey::of(&open(dir)?, &options)?,
             false => Survey::of_groups(&open(dir)?, &options, &args.group)?,

@@ -20,11 +20,14 @@ pub(super) fn text(args: &Args, decisions: &[Decision<'_>], done: &[Done]) {
         match &decision.outcome {
             Outcome::Compared => {}
             Outcome::Left(why) | Outcome::Skipped(why) => say!("  left as it is: {why}"),
-            Outcome::Recover { in_dir, recovery, warnings } => {
+            Outcome::Recover { in_dir, recovery, warnings, losses } => {
                 plan(args, *in_dir, recovery);
-                warnings
-                    .iter()
-                    .for_each(|warning| say!("{}", style::wrong(&format!("  warning: {warning}"))));
+                for warning in warnings {
+                    say!("{}", style::wrong(&format!("  warning: {warning}")));
+                }
+                for loss in losses {
+                    say!("{}", style::wrong(&format!("  loss: {loss}")));
+                }
             }
         }
     }
@@ -46,6 +49,9 @@ pub(super) fn text(args: &Args, decisions: &[Decision<'_>], done: &[Done]) {
     }
     match (args.voters.is_empty(), any) {
         (true, _) => say!("nothing was changed; name the survivors with --voters"),
+        (false, true) if done.is_empty() && decisions.iter().any(Decision::loses_data) => {
+            say!("nothing was changed; add --yes --accept-loss to apply");
+        }
         (false, true) if done.is_empty() => say!("nothing was changed; add --yes to apply"),
         (false, false) if !skipped.is_empty() => say!("nothing was changed"),
         (false, false) => say!("nothing was changed: there is nothing to recover"),
@@ -133,7 +139,7 @@ fn group(args: &Args, decision: &Decision<'_>) -> Value {
     let (recovery, left) = match &decision.outcome {
         Outcome::Compared => (Value::Null, None),
         Outcome::Left(why) | Outcome::Skipped(why) => (Value::Null, Some(why)),
-        Outcome::Recover { in_dir, recovery, warnings } => {
+        Outcome::Recover { in_dir, recovery, warnings, losses } => {
             let forced = recovery.forced();
             let uncertain = recovery.uncertain();
             let uncertain = (!uncertain.is_empty())
@@ -149,6 +155,7 @@ fn group(args: &Args, decision: &Decision<'_>) -> Value {
                 "learners": forced.after.learners,
                 "uncertain": uncertain,
                 "warnings": warnings,
+                "losses": losses,
             });
             (plan, None)
         }

@@ -352,8 +352,8 @@ fn an_archive_restores_without_the_key_and_a_whole_cluster_with_it() {
     site.says(0, "archive restore archive member", "marked as restored");
     assert!(site.open(1, "member").group(8).unwrap().recovered().forgotten.is_some());
 
-    site.says(2, "archive restore archive node-2 --whole-cluster 2", "--key-file");
-    site.run(0, "archive restore archive node-2 --whole-cluster 2 --key-file keys-1");
+    site.says(2, "restore node-2 --node 2 --from archive --accept-loss", "--key-file");
+    site.run(0, "restore node-2 --node 2 --from archive --accept-loss --key-file keys-1");
     site.assert_no_plain_text();
     let keys = Encryption::from_key_file(site.path("keys-1")).unwrap();
     let group = open(2, Options::new().encryption(keys), &site.path("node-2")).group(8).unwrap();
@@ -383,7 +383,7 @@ fn a_key_file_does_not_encrypt_a_plain_log() {
     drop(log);
     site.run(0, "repair plain --give-up-standby --yes --key-file keys-1");
     site.run(0, "recover plain --all-groups --voters 1 --yes --key-file keys-1");
-    site.run(0, "archive restore archive restored --whole-cluster 1 --key-file keys-1");
+    site.run(0, "restore restored --node 1 --from archive --accept-loss --key-file keys-1");
     for dir in ["plain", "restored"] {
         assert_eq!(open(1, Options::new(), &site.path(dir)).groups(), [8]);
     }

@@ -100,49 +100,67 @@ fn one_survivor_grows_back_to_three_hosts() {
     cluster.assert_applied(5, index);
 }
 
+/// Each of four hosts lacks one of the four groups.
 #[test]
-fn a_cluster_is_restored_from_backups() {
-    let mut cluster = found(|options| options);
-    let index = cluster.applied(1, 5);
-    let mut page = cluster.page("restore-cluster-from-backups.md");
-    for id in [1, 2] {
-        cluster.hosts[&id].0.log().unwrap().backup(page.path(&format!("/backup/host-{id}"))).unwrap();
-    }
-    (1..=3).for_each(|id| cluster.destroy(id));
-    (0..3).for_each(|_| page.run(0));
-    cluster.launch(1);
-    (1..=6).for_each(|group| cluster.propose(group, "after the restore"));
-    cluster.launch(5);
-    cluster.select(&mut page, &[1, 4, 5]);
-    page.run(0);
-    page.run(0);
-    cluster.assert_applied(5, index);
-}
-
-#[test]
-fn a_cluster_is_restored_from_an_archive() {
-    let mut cluster = found(|options| options);
-    let index = cluster.applied(1, 5);
-    let mut page = cluster.page("restore-raft-members.md");
-    let save = |id: u64| {
-        let store = Directory::open(page.path(&format!("/mnt/backup/node-{id}"))).unwrap();
-        Archiver::new(&cluster.hosts[&id].0.log().unwrap(), Arc::new(store)).save().unwrap();
-    };
-    save(2);
-    save(3);
-    (1..=6).for_each(|group| cluster.propose(group, "only in the archive of host 1"));
-    save(1);
-    (1..=3).for_each(|id| cluster.destroy(id));
-    page.substitute("2026-12-21 03:00:00", &first_restore_point(cluster.dir.path()));
-    (0..7).for_each(|_| page.run(0));
-    for id in 1..=3 {
-        std::fs::rename(page.path(&format!("/restore/node-{id}")), cluster.log_dir(id)).unwrap();
-        cluster.launch(id);
-        // Host 4 has survived, and tells this host of the others' former directories.
-        std::thread::sleep(std::time::Duration::from_secs(1));
+fn a_cluster_is_restored_from_backups_and_archives() {
+    let mut cluster = Cluster::with(|options| options, &[]);
+    for (group, voters) in (1..).zip(["1,2,3", "2,3,4", "1,3,4", "1,2,4"]) {
+        cluster.run(&format!("init {group} --voters {voters}"), 0);
     }
     cluster.run("status --wait 60", 0);
-    cluster.assert_applied(3, index);
+    let mut page = cluster.page("restore-cluster.md");
+    cluster.select(&mut page, &[1, 2, 3, 4]);
+    let replica = |cluster: &Cluster, host, group| cluster.hosts[&host].1.get(group).unwrap();
+    // Only the later copies have the later commands.
+    let mut archivers = Vec::new();
+    for id in 1..=4 {
+        cluster.runtime.block_on(replica(&cluster, 4, 2).propose(format!("k{id}"))).unwrap();
+        cluster.runtime.block_on(replica(&cluster, 4, 2).read(|_| ())).unwrap();
+        let log = cluster.hosts[&id].0.log().unwrap();
+        log.backup(page.path(&format!("/backup/host-{id}"))).unwrap();
+        let store = Directory::open(page.path(&format!("/mnt/archive/{id}"))).unwrap();
+        archivers.push(Archiver::new(&log, Arc::new(store)));
+    }
+    for archiver in &mut archivers {
+        archiver.save().unwrap();
+    }
+    let at = first_restore_point(&page.path("/mnt/archive/4"));
+    page.substitute("2026-12-21 03:00:00", &at);
+    std::thread::sleep(std::time::Duration::from_millis(1100));
+    cluster.runtime.block_on(replica(&cluster, 4, 2).propose("k, too late".to_owned())).unwrap();
+    for mut archiver in archivers {
+        archiver.save().unwrap();
+    }
+    let restore = |cluster: &Cluster, id: u64, copies: &str, options: &[&str]| {
+        let copies = [1, 2, 3, 4].map(|id| cluster.dir.path().join(format!("{copies}{id}")));
+        let dir = cluster.log_dir(id);
+        let id = id.to_string();
+        let mut args = vec!["restore", dir.to_str().unwrap(), "--host", &id, "--from"];
+        args.extend(copies.iter().map(|copy| copy.to_str().unwrap()));
+        let output = seawall(&[&args, options].concat());
+        assert!(output.status.success(), "{}", text(&output));
+    };
+    let check = |cluster: &Cluster| {
+        for host in 2..=4 {
+            let state = cluster.runtime.block_on(replica(cluster, host, 2).read(|echo| echo.state.clone()));
+            assert_eq!(state.unwrap(), "k1k2k3k4", "host {host}");
+        }
+    };
+
+    (1..=4).for_each(|id| cluster.destroy(id));
+    page.run(0);
+    (2..=4).for_each(|id| restore(&cluster, id, "backup/host-", &[]));
+    (1..=4).for_each(|id| cluster.launch(id));
+    page.run(0);
+    check(&cluster);
+
+    (1..=4).for_each(|id| cluster.destroy(id));
+    page.run(0);
+    page.run(2);
+    [1, 3, 4].into_iter().for_each(|id| restore(&cluster, id, "mnt/archive/", &["--at", &at]));
+    (1..=4).for_each(|id| cluster.launch(id));
+    cluster.run("status --wait 60", 0);
+    check(&cluster);
 }
 
 #[test]

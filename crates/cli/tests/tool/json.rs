@@ -387,6 +387,7 @@ fn recovering_groups() {
         (".replicas[].voters_outgoing", json!([1])),
         // A directory need not be pinned to a node.
         (".replicas[].node", Value::Null),
+        (".recovery.losses", json!(["text"])),
     ];
     check("recover", found, also, &[]);
 }
@@ -422,11 +423,11 @@ fn measuring_a_device() {
 }
 
 #[test]
-fn a_comparison_of_archives() {
-    let above = TempDir::new().unwrap();
-    let [ahead, behind] = crate::raft_archives::ahead_and_behind(above.path(), seawall::Options::new());
-    let found = documents(&["archive", "compare", &ahead, &behind, "/nowhere/at/all"]);
-    check("archive compare", found, [(".best", Value::Null)], &[]);
+fn a_restore_of_a_cluster() {
+    let copies = crate::cluster_restore::Copies::of_five_nodes();
+    let [new, copy] = ["new", "1"].map(|name| copies.path(name).display().to_string());
+    let found = documents(&["restore", &new, "--node", "1", "--from", &copy, "--accept-loss"]);
+    check("restore", found, [(".groups[].copy_of", Value::Null)], &[]);
 }
 
 #[test]

@@ -12,6 +12,8 @@ mod archive;
 mod bench;
 #[cfg(feature = "cluster")]
 mod cluster;
+#[cfg(feature = "raft-protobuf")]
+mod cluster_restore;
 #[cfg(all(feature = "cluster", feature = "encryption", feature = "import-raft-engine", unix))]
 mod command_reference;
 #[cfg(all(feature = "raft-protobuf", feature = "encryption"))]

@@ -27,7 +27,6 @@ const COMMANDS: &[&str] = &[
     "archive status ARCHIVE",
     "archive list ARCHIVE",
     "archive verify ARCHIVE",
-    "archive compare ARCHIVE",
     "archive promote ARCHIVE 1",
     "archive restore ARCHIVE PLACE/new --dry-run",
     "upgrade OLD --dry-run",

@@ -75,11 +75,6 @@ impl Page {
         self.run_within(status, Duration::from_secs(60));
     }
 
-    /// Leaves out the next command, which is for another layer.
-    pub fn skip(&mut self) {
-        self.steps.pop_front().unwrap();
-    }
-
     #[track_caller]
     fn run_within(&mut self, status: i32, limit: Duration) {
         let step = self.steps.pop_front().expect("the page has no more commands");

@@ -61,9 +61,9 @@ impl Cluster {
     }
 }
 
-/// The time of node 1's first restore point.
-pub(crate) fn first_restore_point(above: &Path) -> String {
-    let moments = text(&seawall(&["archive", "list", above.join("mnt/backup/node-1").to_str().unwrap()]));
+/// The time of an archive's first restore point.
+pub(crate) fn first_restore_point(archive: &Path) -> String {
+    let moments = text(&seawall(&["archive", "list", archive.to_str().unwrap()]));
     moments.split("  up to").next().unwrap().to_owned()
 }
 
@@ -86,11 +86,22 @@ fn a_whole_cluster_is_restored_to_a_point_in_time() {
     cluster.save();
     drop(cluster);
 
-    let mut page = Page::read("restore-raft-members.md", above.path());
-    page.substitute("2026-12-21 03:00:00", &first_restore_point(above.path()));
-    (0..6).for_each(|_| page.run(0));
-    // Only hosts need the recovery.
-    page.skip();
+    let at = first_restore_point(&above.path().join("mnt/backup/node-3"));
+    let archives = NODES.map(|id| above.path().join(format!("mnt/backup/node-{id}")).display().to_string());
+    let restore = |id: u64, at: &str, status, said: &str| {
+        let dir = restored(above.path(), id).display().to_string();
+        let [one, two, three] = &archives;
+        expect(
+            &["restore", &dir, "--node", &id.to_string(), "--at", at, "--from", one, two, three],
+            status,
+            said,
+        );
+    };
+    restore(1, "10 minutes ago", 2, "now differs between the machines");
+    restore(1, "2020-01-01", 2, "node-1: the archive begins at");
+    restore(1, "2099-01-01", 2, "which is before --at");
+    NODES.into_iter().for_each(|id| restore(id, &at, 0, "mnt/backup/node-"));
+    assert_eq!(std::fs::read_dir(above.path().join("restore")).unwrap().count(), 3);
     let members = NODES.map(|id| Member::found(id, restored(above.path(), id)));
     let mut group = Group::of(members);
     group.elect(3);
@@ -183,13 +194,6 @@ fn the_last_surviving_member_continues_alone() {
     let mut alone = Group::of([Member::found(2, dir.clone())]);
     alone.elect(2);
     assert_eq!(alone.commands(2).len(), 20);
-
-    // Node 9 is no member of anything here.
-    let nowhere = restored(above.path(), 9);
-    let refused =
-        seawall(&["archive", "restore", archive, nowhere.to_str().unwrap(), "--whole-cluster", "9"]);
-    assert_eq!(refused.status.code(), Some(2), "{}", text(&refused));
-    assert!(text(&refused).contains("a member of none") && !nowhere.exists(), "{}", text(&refused));
 }
 
 /// A log with a group of three voters, after one record of the application's own.
@@ -274,45 +278,6 @@ fn append(log: &seawall::raft::RaftLog, indexes: std::ops::RangeInclusive<u64>, 
     let mut batch = log.batch();
     batch.append(GROUP, &indexes.map(entry).collect::<Vec<_>>()).unwrap();
     log.commit(batch).unwrap();
-}
-
-/// The archives of two members. The second is a deposed leader, which has the longer log and was
-/// archived later.
-pub(crate) fn ahead_and_behind(above: &Path, wal: Options) -> [String; 2] {
-    [1, 2].map(|node| {
-        let log = RaftOptions::new()
-            .first_start(true)
-            .node_id(node)
-            .wal(wal.clone())
-            .open(above.join(format!("log-{node}")))
-            .unwrap();
-        log.create_group(GROUP, ConfState::from((NODES.to_vec(), vec![]))).unwrap();
-        append(&log, 1..=10 * node, 1);
-        if node == 1 {
-            append(&log, 6..=8, 2);
-        }
-        let archive = above.join(format!("archive-{node}"));
-        Archiver::new(&log, Arc::new(Directory::open(&archive).unwrap())).save().unwrap();
-        archive.display().to_string()
-    })
-}
-
-#[test]
-fn archives_are_compared_by_term_and_index_whatever_their_codec() {
-    for wal in [Options::new(), Options::new().codec(xor(7)).compression(seawall::Compression::Always)] {
-        let above = TempDir::new().unwrap();
-        let [ahead, behind] = ahead_and_behind(above.path(), wal);
-        expect(&["archive", "status", &behind], 0, "seawall archive compare");
-        for said in [
-            format!("{behind}  term 1, index 20  behind\n"),
-            format!("{ahead}  term 2, index 8\n"),
-            format!("{ahead} reaches furthest in every group"),
-        ] {
-            expect(&["archive", "compare", &behind, &ahead], 0, &said);
-        }
-        expect(&["archive", "compare", &behind, "/nowhere/at/all"], 1, "/nowhere/at/all was not compared");
-        expect(&["archive", "compare", &behind, "--at", "2020-01-01"], 2, "the archive begins at");
-    }
 }
 
 #[test]

@@ -287,6 +287,21 @@ fn possible_data_loss_is_warned_about() {
 }
 
 #[test]
+fn a_loss_that_another_directory_shows_needs_consent() {
+    const SEVEN: &[u64] = &[1, 2, 3, 4, 5, 6, 7];
+    for voters in ["1", "1,2,3"] {
+        let nodes = [(1, 6), (2, 9), (3, 6)].map(|(id, last)| node(id, &[(7, SEVEN)], last, 1));
+        let [a, b, c] = nodes.each_ref().map(at);
+        let args = ["recover", &a, &b, &c, "--group", "7", "--voters", voters, "--yes"];
+        let refused = seawall(&args);
+        assert_eq!(refused.status.code(), Some(2), "{}", text(&refused));
+        assert!(text(&refused).contains("  loss: ") && text(&refused).contains("--accept-loss"));
+        assert!(nodes.iter().all(|dir| state(dir.path(), 7).forced_conf.is_none()));
+        assert_eq!(json(&[&args[..], &["--accept-loss"]].concat())["done"], true);
+    }
+}
+
+#[test]
 fn a_migration_warns_of_no_node_that_leaves_and_of_no_other_leader() {
     let one = node(1, &[(7, &[1, 2, 3])], 6, 1);
     let output = text(&seawall(&["recover", &at(&one), "--group", "7", "--voters", "1,2,3", "--restored"]));

@@ -76,7 +76,6 @@ fn a_log_with_a_checkpoint_is_restored_for_its_state() {
         (&[][..], "Add --state-backup BACKUP, --state-at TIME or --state-empty"),
         (&["--dry-run", "--force"], "Add --state-backup"),
         (&["--state-empty", "--state-backup", backup], "cannot be used with"),
-        (&["--state-empty", "--whole-cluster", "1"], "cannot be used with"),
         (&["--state-backup", backup, "--at", "2023-11-14 22:20:00", "--dry-run"], "newer than the time"),
         (&["--state-at", "2023-11-15 00:00:00"], "Keep the state and start a new log"),
         (&["--state-backup", log.to_str().unwrap()], "is not a backup"),

@@ -5,6 +5,7 @@
 mod cluster;
 mod founding;
 mod load;
+mod restore;
 #[cfg(target_os = "linux")]
 mod tutorial;
 

@@ -67,8 +67,10 @@ use ::raft::eraftpb::HardState;
 use super::repair_rules::files_beside_the_log;
 use super::view::RaftView;
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
+use crate::groups::GroupView;
 use crate::io::Disk;
 use crate::raft::error::Error;
+use crate::raft::store::batch::WriteBatch;
 use crate::raft::store::log::RaftLog;
 use crate::raft::store::member_id::{check_member, stored_member};
 use crate::raft::store::options::RaftOptions;
@@ -89,6 +91,7 @@ pub struct Survey {
     disk: Arc<dyn Disk>,
     options: RaftOptions,
     view: LogView,
+    groups: RaftView,
     node: Option<u64>,
     /// The groups that were surveyed; `None` for all.
     only: Option<BTreeSet<u64>>,
@@ -143,7 +146,15 @@ impl Survey {
                 replicas.insert(id, Replica::of(id, contents, &view, member, directory)?);
             }
         }
-        Ok(Survey { disk: Arc::clone(disk), options: options.clone(), view, node, only, replicas })
+        Ok(Survey { disk: Arc::clone(disk), options: options.clone(), view, groups, node, only, replicas })
+    }
+
+    pub(super) fn view(&self) -> &LogView {
+        &self.view
+    }
+
+    pub(super) fn groups(&self) -> &GroupView {
+        self.groups.below()
     }
 
     /// The node that the directory is pinned to, or else the node in the options.
@@ -197,7 +208,7 @@ impl Survey {
             log.save(&again.view, undo_dir, &untouched, &[files_beside_the_log()]).map_err(Error::from)?;
         let log = RaftLog::open_offline(log, &self.options, &again.view)?;
         for recovery in recoveries {
-            write(&log, recovery)?;
+            log.commit(recovery_batch(&log, recovery)?)?;
         }
         let done = saved.finish(Repaired::nothing()).map_err(Error::from)?;
         log.close()?;
@@ -229,8 +240,8 @@ fn fingerprint_of(disk: &dyn Disk) -> Result<Option<DirectoryFingerprint>, Error
     Ok(DirectoryFingerprint::of(disk).map_err(LogError::at("open", disk.path().to_owned()))?)
 }
 
-/// Writes one recovery as an ordinary, fully validated batch.
-fn write(log: &RaftLog, recovery: &Recovery) -> Result<(), Error> {
+/// One recovery as an ordinary, fully validated batch.
+pub(super) fn recovery_batch(log: &RaftLog, recovery: &Recovery) -> Result<WriteBatch, Error> {
     let group = recovery.group();
     let forced = recovery.forced();
     let mut hard = HardState::default();
@@ -250,6 +261,5 @@ fn write(log: &RaftLog, recovery: &Recovery) -> Result<(), Error> {
     // If this replica had lost acknowledged data, let it vote again: the peers that it would catch
     // up from are gone.
     batch.set_forgotten(group, None)?;
-    log.commit(batch)?;
-    Ok(())
+    Ok(batch)
 }

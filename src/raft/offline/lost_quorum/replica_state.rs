@@ -11,6 +11,7 @@ use crate::groups::raft_interface::{GroupContents, Kind, MEMBER_ID};
 use crate::raft::error::{Error, Missing};
 use crate::raft::store::codec::conf_change::decode_change;
 use crate::raft::store::codec::entry;
+use crate::raft::store::log::RaftLog;
 use crate::raft::store::reconcile_state_machine::check_conf_state;
 use crate::raft::store::storage::Recovered;
 use crate::{LogView, Lsn, SegmentReader};
@@ -109,6 +110,27 @@ impl Replica {
             uuid: view.uuid(),
             directory,
         })
+    }
+
+    /// This replica once it has been copied into another member's log.
+    pub(in crate::raft::offline) fn copied_to(&self, log: &RaftLog) -> Result<Replica, Error> {
+        let directory = Directory(super::fingerprint_of(&**log.wal().disk())?);
+        Ok(Replica { node: log.node_id(), uuid: log.wal().uuid(), directory, ..self.clone() })
+    }
+
+    /// The members at the commit index, and those at the end of the log.
+    pub(in crate::raft::offline) fn possible_members(&self) -> Vec<u64> {
+        sorted([all(&self.committed), all(&self.members)].concat())
+    }
+
+    /// Orders the replicas of a group by Raft's up-to-date rule: last term, then last index, both
+    /// without an unfinished recovery. Ties go to a replica that has such a recovery, then to a
+    /// voter, and then to the higher commit index.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn rank(&self) -> impl Ord + use<> {
+        let is_voter = self.node.is_some_and(|node| self.members.voters.contains(&node));
+        (self.replicated, self.progress(), is_voter, self.state.commit)
     }
 
     /// Whether a recovery on this replica can make `id` a voter. It must be a member at the end of

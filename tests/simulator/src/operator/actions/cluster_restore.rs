@@ -1,21 +1,25 @@
-//! Restores a majority of every group from backups, on purpose.
+//! Restores a cluster from backups on purpose: with `seawall restore`, or by starting a majority of
+//! every group on copies of their own backups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use seawall::raft::lost_quorum::Replica;
+use seawall::raft::restore::{Member, Plan, RestoreError};
 use tokio::time::sleep;
 
 use super::Step;
 use crate::application::{CommandKind, clients};
 use crate::environment::Volume;
 use crate::environment::network::Death;
+use crate::kernel;
 use crate::operator::founding::awaits_init;
 use crate::operator::runbooks::{recover_restored, survey, uncommitted_commands};
 use crate::operator::server::{Server, share};
 use crate::operator::world::{World, with_replica};
 use crate::oracle::Incarnation;
-use crate::report;
+use crate::random::Random;
+use crate::report::{self, Property, fail};
 
 /// A backup of each host.
 pub(super) struct Backups {
@@ -39,6 +43,8 @@ pub(super) struct Restore {
     /// The host that keeps its directory.
     pub(super) original: Option<&'static Server>,
     pub(super) continuations: Vec<Continuation>,
+    /// Whether `seawall restore` has written the volumes, and so has recovered each group.
+    pub(super) is_recovered: bool,
 }
 
 impl Backups {
@@ -78,11 +84,50 @@ impl Backups {
         let index = group.history().common_index(best.state.commit, &uncommitted);
         Some(Continuation { group, host, index })
     }
+
+    /// Whether no backup has a replica of a group that was deleted, which the oracle has forgotten.
+    fn have_only(&self, groups: &[&Incarnation]) -> bool {
+        let mut stored = self.volumes.values().flat_map(|volume| volume.incarnations.values());
+        stored.all(|number| groups.iter().any(|group| group.number == *number))
+    }
+
+    /// Runs `seawall restore` on one host's machine, which then loses power.
+    fn restore_host(&self, world: &World, host: u64, random: &mut Random) -> Volume {
+        let copies = random.sample(self.volumes.values(), usize::MAX);
+        let copies: Vec<_> = copies.into_iter().map(Volume::offline_disk).collect();
+        let mut volume = Volume::empty();
+        let plan = Plan::new(&copies, &world.scenario.restore_options(), |_| {});
+        let written = match plan.and_then(|plan| plan.write(Member::Host(host), volume.offline_disk())) {
+            Ok(groups) => groups,
+            Err(RestoreError::NoGroups { .. }) => Vec::new(),
+            Err(e) => fail(Property::HealthyProcedure, format!("host {host} cannot be restored: {e}")),
+        };
+        let mut groups = world.groups();
+        groups.retain(|group| group.membership().newest().has(host));
+        if !groups.iter().map(|group| group.group).eq(written.iter().copied()) {
+            fail(Property::HealthyProcedure, format!("host {host} is restored with the groups {written:?}"));
+        }
+        if !written.is_empty() && written.len() < world.groups().len() {
+            report::reached("a restored host has only some of the groups");
+        }
+        volume.incarnations = groups.iter().map(|group| (group.group, group.number)).collect();
+        volume.lose_power(kernel::schedule_hash());
+        volume
+    }
+
+    fn copy_of_own_backup(&self, host: u64) -> Volume {
+        let mut volume = self.volumes[&host].image();
+        volume.renumber_files();
+        volume
+    }
 }
 
 impl Restore {
     /// Runs `seawall recover --restored` with all voters, on stopped hosts.
     pub(super) fn recover(&self, world: &World) {
+        if self.is_recovered {
+            return;
+        }
         for Continuation { group, host, .. } in &self.continuations {
             let voters = group.membership().newest().voters.clone();
             recover_restored(world, world.server(*host), group, &voters);
@@ -141,7 +186,7 @@ impl Step {
         with_replica(process, group, proposing).await
     }
 
-    /// Stops all hosts, and gives all of them, or all but one, a copy of their backups.
+    /// Stops all hosts, and gives all of them, or all but one, a restored volume.
     pub(super) fn restore_cluster(&mut self, backups: &mut Backups) -> Option<Restore> {
         let world = self.world;
         if !self.may_restore_cluster() || backups.changes != self.changes() {
@@ -151,8 +196,9 @@ impl Step {
         let candidate = self.pick_server();
         let is_spare =
             |group: &&Incarnation| group.membership().newest().has_majority(|id| id != candidate.id);
+        let is_recovered = self.random.one_in(2) && backups.have_only(&groups);
         // A host that an earlier restore has recovered would be a second one that may lead.
-        let may_stay = candidate.has_own_volume() && groups.iter().all(is_spare);
+        let may_stay = !is_recovered && candidate.has_own_volume() && groups.iter().all(is_spare);
         let original = if may_stay && !self.random.one_in(4) { Some(candidate) } else { None };
         let is_restored = |server: &&Server| original.is_none_or(|other| other.id != server.id);
         let restored: Vec<_> = world.servers.iter().filter(is_restored).collect();
@@ -177,8 +223,10 @@ impl Step {
         }
         backups.changes = self.changes();
         for server in &restored {
-            let mut volume = backups.volumes[&server.id].image();
-            volume.renumber_files();
+            let mut volume = match is_recovered {
+                true => backups.restore_host(world, server.id, &mut self.random),
+                false => backups.copy_of_own_backup(server.id),
+            };
             volume.impersonates = volume.incarnations.keys().copied().collect();
             server.swap_volume(share(volume));
         }
@@ -186,7 +234,7 @@ impl Step {
             // Such a host tells the first restored one of the others' former directories.
             report::reached("a host without replicas survives a restore");
         }
-        Some(Restore { original, continuations })
+        Some(Restore { original, continuations, is_recovered })
     }
 
     /// Starts all hosts in a random order, at once or one by one.

@@ -30,7 +30,7 @@ impl Step {
         for _ in 0..self.random.one_of([1, 2]) {
             self.write_to_any_group().await;
             let restore = self.restore_cluster(&mut backups)?;
-            if self.random.one_in(2) {
+            if !restore.is_recovered && self.random.one_in(2) {
                 self.check_that_none_leads(&restore).await;
             }
             restore.recover(world);

@@ -1,0 +1,110 @@
+//! The output of `restore`.
+
+use std::path::PathBuf;
+
+use seawall::format::crc32;
+use seawall::raft::restore::{Choice, Member, Plan};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::Args;
+use super::copies::Copies;
+use crate::output::say;
+use crate::phrases::list;
+use crate::style;
+
+/// Text output shows at most this many groups.
+const SHOWN_GROUPS: usize = 20;
+
+pub(super) struct Report {
+    dir: PathBuf,
+    member: Member,
+    members: Vec<u64>,
+    groups: Vec<Group>,
+    losses: Vec<String>,
+    /// Equal on all machines that have chosen the same replicas.
+    checksum: String,
+}
+
+#[derive(Serialize)]
+struct Group {
+    group: u64,
+    copy: String,
+    /// The member that the copy is of.
+    copy_of: Option<u64>,
+    first: u64,
+    last: u64,
+    last_term: u64,
+    voters: Vec<u64>,
+    /// The log has no snapshot of it, because its state machine has a database.
+    needs_database: bool,
+    is_written: bool,
+}
+
+impl Report {
+    /// `written` is ascending.
+    pub(super) fn of(args: &Args, plan: &Plan, copies: &Copies, written: Vec<u64>) -> Report {
+        let describe = |choice: &Choice| {
+            let replica = choice.replica();
+            let mut voters = replica.members.voters.clone();
+            voters.sort_unstable();
+            Group {
+                group: choice.group(),
+                copy: copies.named(choice.copy().display().to_string()),
+                copy_of: replica.node,
+                first: replica.state.first_index,
+                last: replica.state.last_index,
+                last_term: replica.state.last_term,
+                voters,
+                needs_database: replica.state.durably_applied.is_some() && replica.state.first_index > 1,
+                is_written: written.binary_search(&choice.group()).is_ok(),
+            }
+        };
+        let identify = |choice: &Choice| (choice.group(), choice.replica().progress(), choice.first_leader());
+        let chosen: Vec<_> = plan.choices().iter().map(identify).collect();
+        Report {
+            dir: args.dir.clone(),
+            member: args.member(),
+            members: plan.members(),
+            groups: plan.choices().iter().map(describe).collect(),
+            losses: plan.losses().iter().map(|loss| copies.named(loss.to_string())).collect(),
+            checksum: format!("{:08x}", crc32(json!(chosen).to_string().as_bytes())),
+        }
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        json!({ "plan": self.checksum, "members": self.members, "groups": self.groups, "losses": self.losses })
+    }
+
+    pub(super) fn print(&self) {
+        let written: Vec<&Group> = self.groups.iter().filter(|group| group.is_written).collect();
+        for Group { group, copy, last, last_term, voters, .. } in written.iter().take(SHOWN_GROUPS) {
+            say!("group {group}: up to entry {last} of term {last_term} from {copy}, voters {voters:?}");
+        }
+        if written.len() > SHOWN_GROUPS {
+            say!("{} more groups, which --json lists", written.len() - SHOWN_GROUPS);
+        }
+        for loss in &self.losses {
+            say!("{}", style::wrong(&format!("loss: {loss}")));
+        }
+        let with_database: Vec<u64> =
+            written.iter().filter(|it| it.needs_database).map(|it| it.group).collect();
+        if !with_database.is_empty() {
+            say!(
+                "the log has no snapshot of {}: restore this member's database too",
+                list("group", &with_database)
+            );
+        }
+        say!("{}: done; it has {} of the {} groups", self.dir.display(), written.len(), self.groups.len());
+        let kind = match self.member {
+            Member::Host(_) => "host",
+            Member::Node(_) => "node",
+        };
+        let members: Vec<String> = self.members.iter().map(u64::to_string).collect();
+        say!(
+            "plan {}: the restore of each {kind} ({}) must print this plan",
+            self.checksum,
+            members.join(", ")
+        );
+    }
+}

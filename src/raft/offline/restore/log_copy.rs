@@ -1,0 +1,91 @@
+//! Reads one copy of a member's log, without changing it.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{RestoreError, Result};
+use crate::groups::raft_interface::StoredGroup;
+use crate::groups::{self, KeyScope};
+use crate::io::Disk;
+use crate::raft::lost_quorum::{Replica, Survey};
+use crate::raft::store::codec::state_fields;
+use crate::raft::store::snapshot::{SnapshotFiles, SnapshotSource};
+use crate::raft::{Error, RaftOptions};
+use crate::{Error as LogError, LogView, Options};
+
+#[derive(Debug)]
+pub(super) struct LogCopy {
+    survey: Survey,
+    snapshots: SnapshotFiles,
+    member: Option<u64>,
+}
+
+impl LogCopy {
+    pub(super) fn read(disk: &Arc<dyn Disk>, options: &Options) -> Result<LogCopy> {
+        let survey = Survey::of(disk, &RaftOptions::new().wal(options.clone()))?;
+        let ids: BTreeSet<u64> = survey.replicas().filter_map(|replica| replica.node).collect();
+        if ids.len() > 1 {
+            return Err(RestoreError::SeveralMembers { copy: disk.path().to_owned() });
+        }
+        let view = survey.view();
+        let snapshots = SnapshotFiles::of(disk, view.uuid())?.with_keys(view.keys());
+        Ok(LogCopy { member: survey.node().or(ids.first().copied()), survey, snapshots })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.view().disk().path()
+    }
+
+    pub(super) fn view(&self) -> &LogView {
+        self.survey.view()
+    }
+
+    pub(super) fn member(&self) -> Option<u64> {
+        self.member
+    }
+
+    pub(super) fn groups(&self) -> impl Iterator<Item = u64> {
+        self.survey.replicas().map(|replica| replica.group)
+    }
+
+    pub(super) fn replica(&self, group: u64) -> Option<&Replica> {
+        self.survey.replica(group)
+    }
+
+    pub(super) fn stored(&self, group: u64) -> Result<StoredGroup<'_>> {
+        let contents = self.survey.groups().get(group).ok_or(Error::NoSuchGroup { group })?;
+        Ok(StoredGroup { id: group, view: self.view(), contents })
+    }
+
+    pub(super) fn keys(&self, scope: KeyScope) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.survey.groups().keys(scope)
+    }
+
+    pub(super) fn snapshot(&self, group: u64) -> Result<Option<SnapshotSource>> {
+        let file = state_fields::fixed_of(self.stored(group)?.contents.state()).snapshot();
+        Ok(file.map(|file| self.snapshots.open(group, file)).transpose()?)
+    }
+
+    /// Reads the group's entries and snapshot. Returns the size of its largest entry, or `None` if
+    /// anything is corrupt.
+    pub(super) fn check(&self, group: u64) -> Result<Option<u64>> {
+        let read = || -> Result<u64> {
+            if let Some(mut snapshot) = self.snapshot(group)? {
+                snapshot.for_each_chunk(|_| Ok(()))?;
+            }
+            let mut largest = 0;
+            self.stored(group)?.for_each_entry(|_, _, payload| {
+                largest = largest.max(payload.len() as u64);
+                Ok::<(), groups::Error>(())
+            })?;
+            Ok(largest)
+        };
+        match read() {
+            Err(RestoreError::Storage(Error::Log(LogError::Corruption(_) | LogError::NotFound { .. }))) => {
+                Ok(None)
+            }
+            largest => largest.map(Some),
+        }
+    }
+}
