@@ -12,8 +12,6 @@ mod archive;
 mod bench;
 #[cfg(feature = "cluster")]
 mod cluster;
-#[cfg(all(feature = "cluster", feature = "encryption", feature = "import-raft-engine", unix))]
-mod command_reference;
 #[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
 mod encryption;
 #[cfg(feature = "raft-protobuf")]
