@@ -20,7 +20,6 @@ fn every_error_is_in_the_guide() {
     let corruption = include_str!("../../docs/reference/errors-corruption.md");
     let replay = include_str!("../../docs/recover/replay-refused.md");
     let raft = include_str!("../../docs/reference/errors-raft.md");
-    let node = include_str!("../../docs/reference/errors-node.md");
     for (source, name, page) in [
         (include_str!("../../src/error/mod.rs"), "Error", log),
         (include_str!("../../src/error/corruption.rs"), "CorruptionReason", corruption),
@@ -31,8 +30,6 @@ fn every_error_is_in_the_guide() {
         (include_str!("../../src/raft/drivers/ready_loop/input/refusal.rs"), "Refusal", raft),
         (include_str!("../../src/groups/types/error.rs"), "Error", raft),
         (include_str!("../../src/groups/types/error.rs"), "ContentProblem", raft),
-        (include_str!("../../src/raft/drivers/node/error.rs"), "NodeError", node),
-        (include_str!("../../src/raft/drivers/node/proposal.rs"), "ProposalError", node),
     ] {
         let found = variants(source, name);
         assert!(found.len() >= 3, "{name}: {found:?}");

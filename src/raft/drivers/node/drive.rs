@@ -220,6 +220,9 @@ impl Node {
     /// The log may then be compacted up to here ([`Node::compact`]); and a snapshot that was handed
     /// out ([`Apply::Snapshot`]) is installed in the log only after this report.
     ///
+    /// Until a snapshot is reported, the node stores and applies no entries, but answers
+    /// heartbeats.
+    ///
     /// # Errors
     /// As [`Node::report_applied`]; [`Error::SnapshotsAreKept`] in a group whose snapshots are kept
     /// beside the log.

@@ -38,7 +38,7 @@ use crate::raft::store::state::SnapshotPolicy;
 /// # Example
 ///
 /// A node whose state machine is a database. The manual has the rules
-/// (`docs/embed/node-database.md`), and an example for a `ReadyLoop` (`docs/embed/database.md`).
+/// (`docs/embed/node.md`), and an example for a `ReadyLoop` (`docs/embed/database.md`).
 ///
 /// ```
 /// use std::sync::{Arc, Mutex};
