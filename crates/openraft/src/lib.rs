@@ -3,7 +3,7 @@
 //!
 //! A [`Log`] is a directory. [`Log::group`] returns the [`GroupStore`] of one group, which
 //! implements openraft's `RaftLogStorage`. The manual (`docs/embed/openraft.md`) shows how to use
-//! it, and says when each write is durable (`docs/embed/openraft-restarts.md`).
+//! it, and says when each write is durable.
 //!
 //! ```text
 //!   Raft of group 1 ── append ──> GroupStore ──┐

@@ -272,7 +272,7 @@ impl Log {
     }
 
     /// Whether writes are completing. openraft learns of a failed disk from each group's next call,
-    /// but does not notice a stalled one. Poll this, as `docs/recover/openraft-disk.md` describes.
+    /// but does not notice a stalled one. Poll this, as `docs/recover/openraft.md` describes.
     #[must_use]
     pub fn health(&self) -> Health {
         self.groups.wal().health()

@@ -90,7 +90,7 @@ async fn the_manual_quotes_the_error_of_a_start_without_the_snapshot() {
     let started = openraft::Raft::new(1, Arc::default(), network, store, machine).await;
     let refused = started.map(drop).unwrap_err().to_string();
 
-    let page = include_str!("../../../../docs/recover/openraft-lost-data.md");
+    let page = include_str!("../../../../docs/recover/openraft.md");
     let mut quotes = page.split('"').skip(1).step_by(2);
     assert!(quotes.any(|quote| refused.contains(quote)), "{refused}");
 }

@@ -236,7 +236,7 @@ fn a_snapshot_of_several_chunks_can_use_the_reserve() {
     run(20_199);
 }
 
-/// The steps of `docs/recover/openraft-disk.md`.
+/// The steps of `docs/recover/openraft.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_has_filled_its_disk_frees_it() {
     let timeout = Some(Duration::from_secs(30));
