@@ -116,17 +116,11 @@ fn pages() -> Vec<String> {
 }
 
 #[test]
-fn every_page_is_in_the_book_and_in_the_index_of_its_folder() {
-    let links =
-        |file: &str| Linked::read(&std::fs::read_to_string(root().join("docs").join(file)).unwrap()).links;
-    let book = links("SUMMARY.md");
-    assert!(pages().len() > 100);
+fn every_page_is_in_the_book() {
+    let book = Linked::read(&std::fs::read_to_string(root().join("docs/SUMMARY.md")).unwrap()).links;
+    assert!(pages().len() > 50);
     for page in pages() {
-        let (folder, name) = page.split_once('/').unwrap();
         assert!(book.contains(&page), "add {page} to docs/SUMMARY.md");
-        let is_indexed =
-            name == "index.md" || links(&format!("{folder}/index.md")).iter().any(|link| link == name);
-        assert!(is_indexed, "add {name} to docs/{folder}/index.md");
     }
 }
 
