@@ -264,7 +264,7 @@ fn options_in_sources(directory: &str, builder: &str) -> BTreeSet<String> {
 #[test]
 fn the_table_of_options_has_every_option() {
     let read = |name: &str| std::fs::read_to_string(root().join("docs/reference").join(name)).unwrap();
-    let page = ["options.md", "options-raft.md", "options-host.md"].map(read).concat();
+    let page = ["options.md", "options-host.md"].map(read).concat();
     for (builder, directory) in BUILDERS {
         let options = options_in_sources(directory, builder);
         assert!(options.len() > 2, "{directory} has no options of {builder}");

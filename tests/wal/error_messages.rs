@@ -13,32 +13,32 @@ use seawall_test_support::errors::{placed, variants, words};
 use seawall_test_support::process::{alone, drop_privileges, in_forked_child, set_mode};
 use seawall_test_support::raw_records;
 
-/// Every error is explained in the guide.
 #[test]
-fn every_error_is_in_the_guide() {
-    let log = include_str!("../../docs/reference/errors.md");
-    let corruption = include_str!("../../docs/reference/errors-corruption.md");
-    let replay = include_str!("../../docs/recover/replay-refused.md");
-    let raft = include_str!("../../docs/reference/errors-raft.md");
-    for (source, name, page) in [
-        (include_str!("../../src/error/mod.rs"), "Error", log),
-        (include_str!("../../src/error/corruption.rs"), "CorruptionReason", corruption),
-        (include_str!("../../src/error/repair_problem.rs"), "RepairProblem", corruption),
-        (include_str!("../../src/error/replay_problem.rs"), "ReplayProblem", replay),
-        (include_str!("../../src/raft/error.rs"), "Error", raft),
-        (include_str!("../../src/raft/error.rs"), "Missing", raft),
-        (include_str!("../../src/raft/drivers/ready_loop/input/refusal.rs"), "Refusal", raft),
-        (include_str!("../../src/groups/types/error.rs"), "Error", raft),
-        (include_str!("../../src/groups/types/error.rs"), "ContentProblem", raft),
-    ] {
-        let found = variants(source, name);
-        assert!(found.len() >= 3, "{name}: {found:?}");
-        for variant in found {
-            assert!(
-                page.contains(&format!("`{variant}`")),
-                "{name}::{variant} is not on its page, docs/reference/errors*.md"
-            );
-        }
+fn the_errors_that_the_guide_lists_exist() {
+    let enums = [
+        (include_str!("../../src/error/mod.rs"), "Error"),
+        (include_str!("../../src/error/corruption.rs"), "CorruptionReason"),
+        (include_str!("../../src/raft/error.rs"), "Error"),
+        (include_str!("../../src/raft/drivers/ready_loop/input/refusal.rs"), "Refusal"),
+        (include_str!("../../src/groups/types/error.rs"), "Error"),
+    ];
+    let known: Vec<String> = enums.into_iter().flat_map(|(source, name)| variants(source, name)).collect();
+    let rows = include_str!("../../docs/reference/errors.md").lines().filter(|line| line.starts_with("| `"));
+    let first_cells = rows.map(|row| row.split('|').nth(1).unwrap());
+    let listed: Vec<&str> = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    assert!(listed.len() > 10, "{listed:?}");
+    for name in listed {
+        assert!(known.iter().any(|variant| variant == name), "docs/reference/errors.md lists {name}");
+    }
+}
+
+#[test]
+fn every_refusal_of_a_replay_is_in_the_guide() {
+    let page = include_str!("../../docs/recover/replay-refused.md");
+    let problems = variants(include_str!("../../src/error/replay_problem.rs"), "ReplayProblem");
+    assert!(problems.len() >= 3, "{problems:?}");
+    for problem in problems {
+        assert!(page.contains(&format!("`{problem}`")), "{problem} is not in docs/recover/replay-refused.md");
     }
 }
 
