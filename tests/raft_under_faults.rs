@@ -1,6 +1,24 @@
 //! Checks Raft's safety properties, and that no message precedes the durability it promises, under
 //! crashes, kills, disk failures and network faults. Includes negative controls. The long form is
 //! `tests/checks/src/bin/raft_faults.rs`.
+//!
+//! Several nodes with several groups each run on simulated disks, and on a network that loses,
+//! delays, duplicates and reorders messages, and partitions. Every step checks election safety, log
+//! matching, leader completeness and state-machine safety. Every message is checked against the
+//! disk state that a crash would leave. Every stored state must be one that a prefix of raft's
+//! Readys leaves.
+//!
+//! The members run as `Node`s, and as `ReadyLoop`s with the source that the manual shows. A seed
+//! draws raft's `Config`, a codec, whether input passes through the loop, and a subset of the
+//! actions: linearizable reads, splits, replays, full disks, failing checkpoints and the mistakes
+//! that the API allows. Every member and every replay must hand out the same entries and outcomes.
+//! Afterwards each group must make progress, with one sync for each proposal and bounded disk
+//! space.
+//!
+//! Drills with a single known fault follow: a transfer of the leadership, a leader that is cut off,
+//! and a member that must catch up from one snapshot under load. A further mix stalls the disks of
+//! logs with threads, fills their buffers and cuts their power, and fails if a call blocks that
+//! promises not to. `.ci/run raft-master` runs it all on raft's master branch.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
 use std::collections::BTreeMap;

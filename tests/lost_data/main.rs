@@ -4,6 +4,12 @@
 //! Member 1 commits a command with member 2, while member 3 is cut off. Then member 2 loses that
 //! command, so that its vote would let member 3 replace it. The checks look at the messages that
 //! member 2 sends and at the commands that it has, not at its mark.
+//!
+//! Each seed takes every way to lose it: a backup, an archive, each repair that discards data, an
+//! undo, a flipped bit, a lost standby, a removed group, an empty directory, another member's
+//! directory, and a disk image that a peer's message reveals. The member then starts with the
+//! default options, and its power fails while it starts and while it catches up. It must never vote
+//! twice in a term. Afterwards its mark must end, and every member must have every command.
 #![cfg(feature = "raft")]
 
 mod drivers;
