@@ -56,10 +56,6 @@ mod operate_backups {}
 #[doc = include_str!("../docs/operate/erasing.md")]
 mod operate_erasing {}
 
-#[cfg(feature = "encryption")]
-#[doc = include_str!("../docs/operate/key-rotation.md")]
-mod operate_key_rotation {}
-
 #[doc = include_str!("../docs/operate/standby-disk.md")]
 mod operate_standby_disk {}
 

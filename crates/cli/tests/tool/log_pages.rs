@@ -86,7 +86,7 @@ fn an_archive_with_a_corrupt_object_is_restored_to_an_earlier_time() {
 #[test]
 fn a_contested_timeline_is_promoted() {
     let root = TempDir::new().unwrap();
-    let mut page = Page::read("contested-timelines.md", root.path());
+    let mut page = Page::read("archive.md", root.path());
     let store = Arc::new(Directory::open(page.path("/mnt/backup/log")).unwrap());
     let start = |dir: &Path| {
         let wal = Wal::open(dir).unwrap();
