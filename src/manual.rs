@@ -30,12 +30,6 @@ mod log_keys {}
 #[doc = include_str!("../docs/log/reading.md")]
 mod log_reading {}
 
-#[doc = include_str!("../docs/log/retention.md")]
-mod log_retention {}
-
-#[doc = include_str!("../docs/log/reused-offsets.md")]
-mod log_reused_offsets {}
-
 #[doc = include_str!("../docs/log/streams.md")]
 mod log_streams {}
 

@@ -169,6 +169,8 @@ impl Node {
     /// The future wakes when writes become durable. To deliver a tick, message, proposal or report,
     /// drop the future, call the node, and await a new future. It is cancellation safe.
     ///
+    /// The record that installs a snapshot still blocks under backpressure.
+    ///
     /// # Errors
     /// As [`Node::drive`].
     ///
