@@ -220,6 +220,9 @@ impl Options {
     /// With a small fixed limit, a log that releases many segments at once would delete files only
     /// to zero-fill new ones. Files that go unused for a minute are removed, down to 2. By default
     /// a plain log then removes those too if they are large, as it does when it is closed.
+    ///
+    /// An idle plain log keeps 2 MiB of them. Its close keeps 2 MiB or a quarter of the log's size,
+    /// whichever is more, or all of them if the disk has less free space than they take.
     #[must_use]
     pub const fn spare_segments(mut self, files: usize) -> Self {
         self.spare_segments = Some(files);

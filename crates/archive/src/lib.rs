@@ -28,9 +28,8 @@
 //! # }
 //! ```
 //!
-//! The guide's chapter on archives (`docs/operate/archiving.md`) covers monitoring, and leads to
-//! those on buckets, trial restores and Raft. `docs/internals/format-archive.md` specifies the
-//! objects.
+//! The guide's chapter on archives (`docs/operate/archiving.md`) covers buckets, and leads to
+//! those on monitoring and restores. `docs/internals/format-archive.md` specifies the objects.
 //!
 //! # Invariants
 //!
