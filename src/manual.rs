@@ -30,12 +30,6 @@ mod log_keys {}
 #[doc = include_str!("../docs/log/reading.md")]
 mod log_reading {}
 
-#[doc = include_str!("../docs/log/retention.md")]
-mod log_retention {}
-
-#[doc = include_str!("../docs/log/reused-offsets.md")]
-mod log_reused_offsets {}
-
 #[doc = include_str!("../docs/log/streams.md")]
 mod log_streams {}
 
@@ -55,10 +49,6 @@ mod operate_backups {}
 
 #[doc = include_str!("../docs/operate/erasing.md")]
 mod operate_erasing {}
-
-#[cfg(feature = "encryption")]
-#[doc = include_str!("../docs/operate/key-rotation.md")]
-mod operate_key_rotation {}
 
 #[doc = include_str!("../docs/operate/standby-disk.md")]
 mod operate_standby_disk {}

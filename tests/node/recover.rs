@@ -263,7 +263,7 @@ fn recoveries_of_two_survivors_differ_in_term() {
     assert!(term(1) >> 32 == (before >> 32) + 1 && term(3) > before);
 }
 
-/// As after `archive restore --whole-cluster`: all nodes have the same log.
+/// As after `seawall restore`: all nodes have the same log.
 #[test]
 fn recoveries_of_identical_logs_differ_in_term() {
     let dir = TempDir::new().unwrap();

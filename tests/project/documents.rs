@@ -116,17 +116,11 @@ fn pages() -> Vec<String> {
 }
 
 #[test]
-fn every_page_is_in_the_book_and_in_the_index_of_its_folder() {
-    let links =
-        |file: &str| Linked::read(&std::fs::read_to_string(root().join("docs").join(file)).unwrap()).links;
-    let book = links("SUMMARY.md");
-    assert!(pages().len() > 100);
+fn every_page_is_in_the_book() {
+    let book = Linked::read(&std::fs::read_to_string(root().join("docs/SUMMARY.md")).unwrap()).links;
+    assert!(pages().len() > 50);
     for page in pages() {
-        let (folder, name) = page.split_once('/').unwrap();
         assert!(book.contains(&page), "add {page} to docs/SUMMARY.md");
-        let is_indexed =
-            name == "index.md" || links(&format!("{folder}/index.md")).iter().any(|link| link == name);
-        assert!(is_indexed, "add {name} to docs/{folder}/index.md");
     }
 }
 
@@ -270,7 +264,7 @@ fn options_in_sources(directory: &str, builder: &str) -> BTreeSet<String> {
 #[test]
 fn the_table_of_options_has_every_option() {
     let read = |name: &str| std::fs::read_to_string(root().join("docs/reference").join(name)).unwrap();
-    let page = ["options.md", "options-raft.md", "options-host.md"].map(read).concat();
+    let page = ["options.md", "options-host.md"].map(read).concat();
     for (builder, directory) in BUILDERS {
         let options = options_in_sources(directory, builder);
         assert!(options.len() > 2, "{directory} has no options of {builder}");

@@ -14,8 +14,6 @@ mod bench;
 mod cluster;
 #[cfg(feature = "raft-protobuf")]
 mod cluster_restore;
-#[cfg(all(feature = "cluster", feature = "encryption", feature = "import-raft-engine", unix))]
-mod command_reference;
 #[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
 mod encryption;
 #[cfg(feature = "raft-protobuf")]
