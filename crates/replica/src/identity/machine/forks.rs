@@ -77,6 +77,7 @@ mod tests {
     use super::*;
     use crate::identity::record::ReplicaRecord;
     use crate::wire::cluster_id::ClusterId;
+    use crate::wire::cursor::Cursor;
     use crate::wire::registration::Registration;
     use crate::wire::registry::{HistoryId, RegistryChange};
     use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
@@ -137,13 +138,18 @@ mod tests {
         ] {
             identity.step(event, raft, &mut actions);
         }
-        let announcement = actions.iter().find_map(|action| match action {
-            Action::Answer { message: Registration::Announce(announcement), .. } => Some(*announcement),
-            _ => None,
-        });
+        let mut sent = Vec::new();
+        for action in &actions {
+            if let Action::Answer { message, .. } = action {
+                message.encode(&mut sent);
+            }
+        }
+        let Some(Registration::Announce(announcement)) = Registration::decode(&mut Cursor::new(&sent)) else {
+            panic!("{actions:?}");
+        };
         let mut leader = identity.credentials().clone();
         leader.registry = restored;
-        leader.shares_history(identity.stamp(), announcement.unwrap())
+        leader.shares_history(identity.stamp(), announcement)
     }
 
     #[test]

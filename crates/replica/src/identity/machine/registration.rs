@@ -55,9 +55,10 @@ impl Identity {
         step.push(Action::Publish);
         if let Some(mut announcement) = announcement {
             // After a restart, the restored log includes entries from this leader's history. Raft
-            // has matched all earlier ones, so nothing in it can be from beyond the fork.
+            // has matched all earlier ones, so the replica claims the lowest index, which precedes
+            // any fork. An index of 0 would be sent as none.
             if log.is_some_and(|log| self.has_followed(log, step)) {
-                announcement.restored_index = announcement.restored_index.and(Some(0));
+                announcement.restored_index = announcement.restored_index.and(Some(1));
             }
             step.push(Action::Answer { to: sender, message: Registration::Announce(announcement) });
         }
