@@ -145,7 +145,7 @@ impl From<seawall::raft::restore::RestoreError> for Failure {
             RestoreError::Losses(losses) => {
                 let lines: String = losses.iter().map(|loss| format!("\n  {loss}")).collect();
                 Failure::Undone(format!(
-                    "the restore would lose data:{lines}\nNothing was written. Add the missing copies, or add \
+                    "the restore would lose data:{lines}\nNothing was written. Add any missing copy, or add \
                      --accept-loss on every machine"
                 ))
             }

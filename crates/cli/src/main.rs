@@ -131,6 +131,8 @@ enum Command {
     /// with the copies of ALL members. Each group is taken from its most advanced copy, and every
     /// member of the group gets the same entries. The copies are not changed.
     ///
+    /// Never restore a member again after it has started, unless you restore all of them again.
+    ///
     /// Exit status: 0 the log is written; 1 a copy is corrupt; 2 the command could not be carried
     /// out, or would lose data.
     #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]

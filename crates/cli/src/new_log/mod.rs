@@ -350,10 +350,10 @@ fn create_staging(at: &Path, source: &Path, place: &Destination) -> io::Result<(
             // Best effort: a file system without groups has no modes either.
             drop(fs::set_permissions(at, fs::Permissions::from_mode(0o700)));
         }
-        // Root gives the log to the owner of the source, who will use it. A bucket has no owner, so
-        // the destination's takes its place.
+        // Root gives the log to the user who will use it: the owner of the destination, or else of
+        // the source. A mount point belongs to root, and a bucket has no owner.
         let owner = match place {
-            Destination::Empty(path, _) if !source.is_dir() => path,
+            Destination::Empty(path, _) if !source.is_dir() || fs::metadata(path)?.uid() != 0 => path,
             _ => source,
         };
         if fs::metadata(at)?.uid() == 0

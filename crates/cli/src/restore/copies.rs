@@ -63,6 +63,10 @@ impl Copies {
         self.0.iter().map(|copy| Arc::clone(&copy.disk)).collect()
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|copy| copy.name.as_str())
+    }
+
     fn downloads(&self) -> impl Iterator<Item = &LogCopy> {
         self.0.iter().filter(|copy| copy.is_download)
     }

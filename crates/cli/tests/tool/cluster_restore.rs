@@ -168,6 +168,41 @@ fn a_member_without_a_copy_is_a_loss() {
     assert_eq!(log.get(KeyScope::Log, b"store").unwrap(), None);
 }
 
+/// As a release has written them that stored no member id.
+#[test]
+fn copies_that_name_no_member_count_once_each_and_lose_their_own_keys() {
+    let copies = Copies::new();
+    for node in 1..=4 {
+        let log = RaftOptions::new().first_start(true).open(copies.path(&node.to_string())).unwrap();
+        create(&log, 1);
+        append(&log, 1, &[1], 1);
+        if node == 4 {
+            let mut batch = log.batch();
+            batch.put(KeyScope::Log, b"store", b"4").unwrap();
+            log.commit(batch).unwrap();
+        }
+    }
+    copies.restore(0, "--node 1", &[1, 2, 3]);
+    assert!(copies.restore(2, "--node 1", &[1, 1, 1]).contains("no copy is of members"));
+    assert!(copies.restore(2, "--node 1", &[1, 2, 4]).contains("4 does not record its member"));
+}
+
+#[cfg(unix)]
+#[test]
+fn root_gives_the_log_to_the_owner_of_an_existing_directory() {
+    use std::os::unix::fs::{MetadataExt as _, chown};
+
+    const SERVICE: u32 = 65534;
+    let copies = Copies::of_five_nodes();
+    let [new, copy] = ["new", "1"].map(|name| copies.path(name).display().to_string());
+    std::fs::create_dir(&new).unwrap();
+    // Only root can do that, and any other user keeps the directory.
+    drop(chown(&new, Some(SERVICE), None));
+    assert!(seawall(&["restore", &new, "--node", "1", "--accept-loss", "--from", &copy]).status.success());
+    let owner = |name: &str| std::fs::metadata(copies.path(name)).unwrap().uid();
+    assert_eq!(owner("new/superblock"), owner("new"));
+}
+
 #[test]
 fn a_deposed_leaders_longer_log_is_not_the_most_advanced() {
     let copies = Copies::new();

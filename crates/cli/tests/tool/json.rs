@@ -427,7 +427,12 @@ fn a_restore_of_a_cluster() {
     let copies = crate::cluster_restore::Copies::of_five_nodes();
     let [new, copy] = ["new", "1"].map(|name| copies.path(name).display().to_string());
     let found = documents(&["restore", &new, "--node", "1", "--from", &copy, "--accept-loss"]);
-    check("restore", found, [(".groups[].copy_of", Value::Null)], &[]);
+    check(
+        "restore",
+        found,
+        [(".groups[].first_leader", json!(1)), (".copies[].last_write", Value::Null)],
+        &[],
+    );
 }
 
 #[test]

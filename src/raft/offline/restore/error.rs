@@ -31,6 +31,11 @@ pub enum Loss {
         /// The copy that shows it.
         copy: PathBuf,
     },
+    /// A copy has keys that belong to no group, and does not record which member it is of.
+    LogKeys {
+        /// The copy.
+        copy: PathBuf,
+    },
     /// A copy has committed other entries than the chosen one.
     OtherHistory {
         /// The group.
@@ -58,6 +63,11 @@ impl fmt::Display for Loss {
                 "group {group} had reached entry {reached}, as {} shows, but can be restored only up to entry {last}",
                 copy.display()
             ),
+            Loss::LogKeys { copy } => write!(
+                f,
+                "{} does not record its member, so no restored log gets the keys that it has outside its groups",
+                copy.display()
+            ),
             Loss::OtherHistory { group, copy } => write!(
                 f,
                 "group {group} has other committed entries in {}, which may be of another cluster, or from before a \
@@ -82,7 +92,7 @@ pub enum RestoreError {
 
     /// The restore would lose data.
     #[error(
-        "the restore would lose data: {}. Add the missing copies, or call `Plan::accept_loss`",
+        "the restore would lose data: {}. Add any missing copy, or call `Plan::accept_loss`",
         .0.iter().map(Loss::to_string).collect::<Vec<_>>().join("; ")
     )]
     Losses(Vec<Loss>),

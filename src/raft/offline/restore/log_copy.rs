@@ -12,7 +12,10 @@ use crate::raft::lost_quorum::{Replica, Survey};
 use crate::raft::store::codec::state_fields;
 use crate::raft::store::snapshot::{SnapshotFiles, SnapshotSource};
 use crate::raft::{Error, RaftOptions};
-use crate::{Error as LogError, LogView, Options};
+use crate::{Error as LogError, LogView, Options, SegmentReader};
+
+/// The log's own keys with this prefix are tombstones, which matter only to the original cluster.
+const RESERVED_PREFIX: &[u8] = b"\xff\xffseawall/";
 
 #[derive(Debug)]
 pub(super) struct LogCopy {
@@ -60,6 +63,16 @@ impl LogCopy {
 
     pub(super) fn keys(&self, scope: KeyScope) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.survey.groups().keys(scope)
+    }
+
+    /// The application's keys that belong to no group.
+    pub(super) fn log_keys(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.keys(KeyScope::Log).filter(|(key, _)| !key.starts_with(RESERVED_PREFIX))
+    }
+
+    pub(super) fn last_write(&self) -> Option<u64> {
+        let mut times = self.view().segments().iter().rev().map(SegmentReader::last_time);
+        times.find(|time| *time > 0).map(u64::from)
     }
 
     pub(super) fn snapshot(&self, group: u64) -> Result<Option<SnapshotSource>> {

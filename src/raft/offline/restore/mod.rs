@@ -6,7 +6,7 @@
 //! **Invariant.** The plan depends only on the contents of the copies. All members of a group
 //! therefore get the same entries, even if each machine makes its own plan, and none can be elected
 //! without an entry that another has. That holds only if no member of the original cluster ever
-//! runs again.
+//! runs again, and no member is restored a second time after it has run.
 //!
 //! ```no_run
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -28,7 +28,7 @@ mod error;
 mod log_copy;
 mod new_log;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use self::log_copy::LogCopy;
@@ -87,6 +87,12 @@ impl Plan {
             choices.extend(Choice::of(*group, &copies, &mut losses)?);
         }
         let mut plan = Plan { copies, options: options.clone(), choices, losses, accepts_loss: false };
+        // No member can be given the keys of a log that names none.
+        for copy in plan.copies.iter().filter(|copy| copy.member().is_none()) {
+            if copy.log_keys().next().is_some() {
+                plan.losses.push(Loss::LogKeys { copy: copy.path().to_owned() });
+            }
+        }
         let members = plan.members_without_copy();
         if !members.is_empty() {
             plan.losses.insert(0, Loss::Members { members });
@@ -98,8 +104,15 @@ impl Plan {
         let mut members = self.members();
         members.retain(|id| self.copies.iter().all(|copy| copy.member() != Some(*id)));
         // An older release stored the member's id only if the application named it.
-        let unnamed = self.copies.iter().filter(|copy| copy.member().is_none()).count();
-        if members.len() <= unnamed { Vec::new() } else { members }
+        let unnamed = self.copies.iter().filter(|copy| copy.member().is_none());
+        let unnamed: HashSet<_> = unnamed.map(|copy| copy.view().uuid()).collect();
+        if members.len() <= unnamed.len() { Vec::new() } else { members }
+    }
+
+    /// When each copy was last written, in the order of the copies, and in seconds since 1970. A
+    /// group that was founded later on a copy's member is not in it.
+    pub fn last_writes(&self) -> impl Iterator<Item = Option<u64>> {
+        self.copies.iter().map(LogCopy::last_write)
     }
 
     /// The groups that are restored, ascending.

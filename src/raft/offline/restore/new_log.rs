@@ -20,9 +20,6 @@ use crate::{LostData, Options};
 /// A batch is submitted before it would exceed this many bytes.
 const BATCH_BYTES: u64 = 1 << 20;
 
-/// The log's own keys with this prefix are tombstones, which matter only to the original cluster.
-const RESERVED_PREFIX: &[u8] = b"\xff\xffseawall/";
-
 pub(super) struct NewLog {
     log: RaftLog,
     member: Member,
@@ -95,7 +92,7 @@ impl NewLog {
     }
 
     pub(super) fn copy_log_keys(&mut self, own: &LogCopy) -> Result<()> {
-        for (key, value) in own.keys(KeyScope::Log).filter(|(key, _)| !key.starts_with(RESERVED_PREFIX)) {
+        for (key, value) in own.log_keys() {
             self.put(KeyScope::Log, key, value)?;
         }
         Ok(())
