@@ -197,22 +197,12 @@ impl HostOptions {
         self
     }
 
-    #[cfg(feature = "admin")]
-    async fn listen_for_admins(&self) -> Result<Option<tokio::net::TcpListener>, Error> {
-        use crate::admin::server::{AdminAccess, listen};
-
-        let Some(address) = &self.admin else { return Ok(None) };
-        #[cfg(feature = "tls")]
-        if self.tls.is_some() {
-            return listen(address, AdminAccess::ByCertificate).await.map(Some);
-        }
-        listen(address, AdminAccess::LoopbackOnly).await.map(Some)
-    }
-
-    /// Refuses hosts that have another name (at most 255 bytes). Hosts recognize their cluster
-    /// without a name once they have met; a name also protects a host that starts with an empty
-    /// directory. A host without a name is accepted, so that names can be introduced one host at a
-    /// time.
+    /// Refuses hosts that have another name (at most 255 bytes), or none. Hosts recognize their
+    /// cluster without a name once they have met; a name also protects a host that starts with an
+    /// empty directory.
+    ///
+    /// A running cluster can get its name one host at a time: a host with a name and one without
+    /// still connect if both have data, and each knows the other's present directory.
     pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
         self.settings.cluster_name = name.into();
         self

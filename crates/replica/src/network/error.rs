@@ -42,6 +42,11 @@ pub(crate) enum Refusal {
     )]
     OtherClusterName { own: u64, ours: String, peer: u64, theirs: String },
     #[error(
+        "member {named} belongs to the cluster {name:?}, and member {unnamed} has no cluster name: check the \
+         addresses. If these are right, give both hosts the same `HostOptions::cluster_name`"
+    )]
+    NoClusterName { named: u64, name: String, unnamed: u64 },
+    #[error(
         "member {peer} belongs to another cluster than member {own}: they know different directories under the same \
          member ids. Check the addresses. If these are right, members were started again with empty directories and \
          have formed a new cluster, or were restored from backups. Stop the hosts whose data you do not want, move \
@@ -159,6 +164,7 @@ impl Refusal {
             }
             Refusal::OlderProtocol { .. } | Refusal::NewerProtocol { .. } => TroubleReason::OldProtocol,
             Refusal::OtherClusterName { .. }
+            | Refusal::NoClusterName { .. }
             | Refusal::OtherDirectories { .. }
             | Refusal::OtherClusterId { .. } => TroubleReason::OtherCluster,
             Refusal::UnverifiedDirectory { .. }

@@ -105,6 +105,14 @@ fn check_cluster(id: u64, ours: &Introduction, peer: u64, theirs: &Introduction)
             theirs: their_name.clone(),
         });
     }
+    // A running cluster gets its name host by host, so its own members may differ in having one.
+    if our_name != their_name && !ours.party(id).is_acquainted_with(theirs.party(peer)) {
+        return Err(if our_name.is_empty() {
+            Refusal::NoClusterName { named: peer, name: their_name.clone(), unnamed: id }
+        } else {
+            Refusal::NoClusterName { named: id, name: our_name.clone(), unnamed: peer }
+        });
+    }
     let is_same_cluster = ours.shares_history(theirs) || ours.party(id).is_same_cluster(theirs.party(peer));
     if !is_same_cluster {
         return Err(Refusal::OtherDirectories { own: id, peer });

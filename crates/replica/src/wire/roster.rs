@@ -45,6 +45,13 @@ impl Party<'_> {
         other.roster.get(&self.id).is_some_and(|known| Some(known) != self.roster.get(&self.id))
     }
 
+    /// Whether both hosts have data of their own, and each knows the other's present directory. No
+    /// new, emptied or restored directory passes. The result is symmetric.
+    pub(crate) fn is_acquainted_with(self, other: Party<'_>) -> bool {
+        let agrees = |id: u64| self.roster.get(&id).is_some_and(|ours| Some(ours) == other.roster.get(&id));
+        !self.is_blank && !other.is_blank && agrees(self.id) && agrees(other.id)
+    }
+
     /// Two hosts are of different clusters if their rosters agree on no member, and replaced
     /// directories cannot explain that. The result is symmetric.
     ///

@@ -187,6 +187,43 @@ async fn a_name_protects_the_first_start() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stranger_at_a_members_address_is_refused_if_only_one_side_has_a_name() {
+    for (of_cluster, of_stranger) in [("production", ""), ("", "test")] {
+        for is_restored in [false, true] {
+            let mut cluster =
+                Cluster::new(3, move |_| HostOptions::new().cluster_name(of_cluster)).with_three().await;
+            cluster.settle().await;
+            let member = cluster.kill(3, CrashStyle::KeepAll);
+            let disk = SimDisk::new();
+            if is_restored {
+                cluster::log(Some(3), &member).0.backup_on(Arc::new(disk.clone())).unwrap();
+            }
+            cluster.options = Box::new(move |_| HostOptions::new().cluster_name(of_stranger));
+            cluster.start(3, disk).await;
+            let proposed = cluster.replica(3).within(Duration::from_secs(30)).propose(Note(1, 0)).await;
+            assert!(proposed.is_err(), "{of_cluster:?}, restored: {is_restored}");
+            for id in [1, 3] {
+                status_says(cluster.replica(id), "has no cluster name").await;
+            }
+            assert_eq!(cluster.replica(1).read(Clone::clone).await.unwrap(), Journal::default());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_cluster_gets_its_name_host_by_host() {
+    let mut cluster = Cluster::of_three(3).await;
+    cluster.settle().await;
+    cluster.options = Box::new(|_| HostOptions::new().cluster_name("production"));
+    for restarted in 1..=3 {
+        cluster.restart(restarted).await;
+        for id in 1..=3 {
+            once(cluster.replica(id).clone(), 10 * restarted + id).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_cluster_id_is_the_same_everywhere_and_survives_restarts() {
     let mut cluster = Cluster::new(4, |_| HostOptions::new().snapshot_every(5)).with_three().await;
     cluster.settle().await;

@@ -118,7 +118,12 @@ impl Process {
         let disk = Device::mount(volume.lock().disk.clone(), inode, conditions, scenario.sync_time);
         let log = RaftOptions::new().first_start(true).node_id(*id).wal(scenario.wal_options(*id));
         let (_, address) = addresses.iter().find(|(member, _)| member == id).expect("a host has an address");
-        let cluster_name = if matches!(site, Site::Foreign(_)) { "staging" } else { "production" };
+        let cluster_name = match site {
+            // In half of the scenarios, the other cluster has no name.
+            Site::Foreign(_) if scenario.has_snapshot_views => "",
+            Site::Foreign(_) => "staging",
+            _ => "production",
+        };
         let options =
             scenario.host_options(*application_version, cluster_name).transport(Endpoint::listen(address));
         let options =
