@@ -162,8 +162,8 @@ partitions() {
 # The replica's tests that take minutes or gigabytes. They need an idle machine.
 long+=(replica-long)
 replica-long() {
-    cargo test --release --package seawall-replica --all-features --lib identity::model -- --ignored
-    cargo test --release --package seawall-replica --all-features --test replica overload:: -- --ignored --test-threads 1
+    cargo test --release --package seawall-replica --lib identity::model -- --ignored
+    cargo test --release --package seawall-replica --test replica overload:: -- --ignored --test-threads 1
 }
 
 # The CLI's commands for object stores, against a server on loopback.

@@ -46,7 +46,7 @@ dependency() {
 manifest() {
     local tokio='tokio = { version = "1", features = ["macros", "rt"] }'
     printf '[package]\nname = "user-of-%s"\nedition = "2024"\n\n[dependencies]\n' "$2"
-    dependency "$1" "$2"
+    if [ "$2" = seawall-replica ]; then dependency "$1" "$2" 'features = ["tls"]'; else dependency "$1" "$2"; fi
     case $2 in
         seawall-archive) dependency "$1" seawall 'default-features = false' ;;
         seawall-replica) dependency "$1" seawall && echo "$tokio" ;;

@@ -3,6 +3,7 @@
 mod advisories;
 mod copies;
 mod documents;
+mod features;
 mod house_rules;
 mod layers;
 mod mutants;

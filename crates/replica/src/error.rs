@@ -19,6 +19,24 @@ pub enum Error {
         what: String,
     },
 
+    /// The host has no TLS, and other machines may be able to reach it. It was not started.
+    #[error(
+        "without TLS, whoever reaches {address} can read and change the replicated state. Turn on \
+         `HostOptions::tls`, or listen on a loopback address. If only the cluster's hosts can reach this one, \
+         declare that with `HostOptions::trust_network`"
+    )]
+    UntrustedNetwork {
+        /// The member's address.
+        address: String,
+    },
+
+    /// rustls has no provider of cryptography.
+    #[error(
+        "TLS needs a provider of cryptography: enable the feature `tls-aws-lc` or `tls-ring` of seawall-replica, \
+         or first call `CryptoProvider::install_default` of rustls"
+    )]
+    NoCryptoProvider,
+
     /// The log, or a group in it, cannot be used.
     #[error(transparent)]
     Storage(NodeError),
@@ -66,8 +84,9 @@ pub enum Error {
     },
 
     /// The command was applied exactly once, but its answer is lost. The answer could not be
-    /// encoded or decoded, or this member has caught up from a snapshot that no longer has it: a
-    /// group caches 1 MiB of answers for each proposing replica.
+    /// encoded or decoded, this member has [diverged](Error::Diverged), or it has caught up from a
+    /// snapshot that no longer has the answer: a group caches 1 MiB of answers for each proposing
+    /// replica.
     #[error("group {group}: the command was applied, but its answer is not known: {why}")]
     NoAnswer {
         /// The group.
@@ -121,6 +140,19 @@ pub enum Error {
         first: u64,
     },
 
+    /// This member's [digest](crate::StateMachine::digest) differs from that of a majority, so it
+    /// serves no command or read. The call had no effect.
+    #[error(
+        "group {group}: this member's state has diverged from the others' at index {index}; ask another member, \
+         and replace this one: see docs/recover/diverged-member.md"
+    )]
+    Diverged {
+        /// The group.
+        group: u64,
+        /// The log index of the latest comparison.
+        index: u64,
+    },
+
     /// This member was removed from the group.
     #[error("group {group}: this member was removed from the group; ask another one")]
     Removed {
@@ -149,8 +181,8 @@ pub enum Error {
 
 impl Error {
     /// Whether the same call on this replica may succeed later. This is false for
-    /// [`Error::Stopped`], [`Error::Removed`] and [`Error::Failed`], although other members may
-    /// still serve the call.
+    /// [`Error::Stopped`], [`Error::Removed`], [`Error::Failed`] and [`Error::Diverged`], although
+    /// other members may still serve the call.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         matches!(self, Error::Unavailable { .. } | Error::Undecided { .. })
@@ -161,7 +193,13 @@ impl Error {
     pub fn had_no_effect(&self) -> bool {
         matches!(
             self,
-            Error::Invalid { .. } | Error::Unavailable { .. } | Error::Refused { .. } | Error::Trimmed { .. }
+            Error::Invalid { .. }
+                | Error::UntrustedNetwork { .. }
+                | Error::NoCryptoProvider
+                | Error::Diverged { .. }
+                | Error::Unavailable { .. }
+                | Error::Refused { .. }
+                | Error::Trimmed { .. }
         )
     }
 

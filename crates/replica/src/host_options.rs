@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::context::settings::Settings;
 use crate::context::telemetry::{Metrics, event};
 use crate::error::Error;
-use crate::network::transport::{AnyTransport, Tcp, Transport};
+use crate::network::transport::{AnyTransport, ListenError, Reach, Tcp, Transport, listen};
 use crate::network::{self, Link};
 use crate::reason::TroubleReason;
 use crate::rebuild::open_log;
@@ -188,6 +188,17 @@ impl HostOptions {
         self
     }
 
+    /// Declares that only the cluster's hosts can reach this one, as behind a firewall or over a
+    /// transport that authenticates its callers. **Whoever reaches a host without TLS can read and
+    /// change the replicated state.** So by default such a host starts only on a loopback address,
+    /// or on a transport that [is local](Transport::is_local).
+    ///
+    /// The declaration does not cover the admin endpoint, which may be on another network.
+    pub fn trust_network(mut self, is_trusted: bool) -> Self {
+        self.settings.trusts_network = is_trusted;
+        self
+    }
+
     /// Serves `seawall cluster` on this TCP address; by default nothing is served. With the option
     /// `tls`, a caller needs a certificate with the DNS name `admin`. Without it, the address must
     /// be a loopback address, and every local user can administer the cluster.
@@ -340,7 +351,7 @@ impl HostOptions {
     /// # Errors
     /// [`Error::Invalid`] if the log has no member id, an id or address appears twice, this member
     /// is not listed or cannot listen on its address, its identity file cannot be read, or an
-    /// option is out of range.
+    /// option is out of range; [`Error::UntrustedNetwork`].
     pub async fn start(
         self,
         log: RaftLog,
@@ -356,12 +367,7 @@ impl HostOptions {
         }
         #[cfg(feature = "admin")]
         let admin = self.listen_for_admins().await?;
-        let cannot_listen =
-            |e| Error::invalid(format!("cannot listen at {own}, the address of member {id}: {e}"));
-        let transport = match self.transport {
-            Some(transport) => transport,
-            None => Arc::new(Tcp::listen(own.as_str()).await.map_err(cannot_listen)?),
-        };
+        let transport = self.listen_for_members(id, own).await?;
         let link = Link {
             transport,
             #[cfg(feature = "tls")]
@@ -394,12 +400,46 @@ impl HostOptions {
         }
         Ok(Host::of(runtime))
     }
+
+    /// Who may reach a listener whose only protection is TLS.
+    fn safe_reach(&self) -> Reach {
+        #[cfg(feature = "tls")]
+        if self.tls.is_some() {
+            return Reach::Anyone;
+        }
+        Reach::ThisMachine
+    }
+
+    async fn listen_for_members(&self, id: u64, address: String) -> Result<Arc<dyn AnyTransport>, Error> {
+        let reach = if self.settings.trusts_network { Reach::Anyone } else { self.safe_reach() };
+        if let Some(transport) = &self.transport {
+            if reach == Reach::ThisMachine && !transport.is_only_local() {
+                return Err(Error::UntrustedNetwork { address });
+            }
+            return Ok(Arc::clone(transport));
+        }
+        match listen(&address, reach).await {
+            Ok(listener) => Ok(Arc::new(Tcp::of(listener))),
+            Err(ListenError::NotLoopback) => Err(Error::UntrustedNetwork { address }),
+            Err(ListenError::Io(e)) => {
+                Err(Error::invalid(format!("cannot listen at {address}, the address of member {id}: {e}")))
+            }
+        }
+    }
+
+    #[cfg(feature = "admin")]
+    async fn listen_for_admins(&self) -> Result<Option<tokio::net::TcpListener>, Error> {
+        let Some(address) = &self.admin else { return Ok(None) };
+        let cannot_listen = |e| Error::invalid(format!("the admin endpoint cannot listen at {address}: {e}"));
+        listen(address, self.safe_reach()).await.map(Some).map_err(cannot_listen)
+    }
 }
 
 impl Host {
     /// Opens the log in `dir`, and starts a host on it with the default [options](HostOptions),
     /// inside a tokio runtime. Its member id is that of the log ([`RaftOptions::node_id`]).
     /// `addresses` lists the known members, including this one, which listens on its address.
+    /// That must be a loopback address: on a network, use [`HostOptions`] with TLS.
     ///
     /// A missing log is created. That needs no declaration, because a replica on a new log does not
     /// vote until its group has admitted it. The host purges the log, which frees the segments that

@@ -22,9 +22,10 @@
 //! # }
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! // Run this on three machines, each with its own id. Every start is the same.
-//! let addresses = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
-//! let host = Host::start("/var/lib/counter", RaftOptions::new().node_id(1), addresses).await?;
+//! // Run this in three processes, each with its own id. Every start is the same.
+//! // On separate machines, start the hosts with `HostOptions::tls`.
+//! let addresses = [(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002"), (3, "127.0.0.1:7003")];
+//! let host = Host::start("counter-1", RaftOptions::new().node_id(1), addresses).await?;
 //! let counter = host.open(1, Counter::default()).await?;
 //! if std::env::args().any(|arg| arg == "--init") {
 //!     host.init(1, [1, 2, 3]).await?;                    // once, when all three are up

@@ -56,7 +56,8 @@ pub enum Property {
     HealthyProcedure,
     /// A replica ends as removed only after its removal, and then it does.
     Removal,
-    /// A member that is named as diverged does not pass its state on, and no other is named.
+    /// A member that is named as diverged serves no client and does not pass its state on, and no
+    /// other is named.
     DivergenceContained,
     /// A host, or a replica, fails or refuses to start only for a fault that is present.
     ExplainedFailure,

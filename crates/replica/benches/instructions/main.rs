@@ -51,6 +51,10 @@ struct Pipes {
 impl Transport for Pipes {
     type Stream = DuplexStream;
 
+    fn is_local(&self) -> bool {
+        true
+    }
+
     async fn connect(&self, address: &str) -> io::Result<DuplexStream> {
         let listener = self.listeners.get(address).ok_or(io::ErrorKind::NotFound)?;
         let (own, theirs) = duplex(PIPE_BYTES);

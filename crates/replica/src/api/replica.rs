@@ -33,6 +33,7 @@ use crate::wire::stamp::Addressee;
 ///
 /// Every call works on every member, whichever one leads. A call that needs other members fails
 /// after a timeout ([`HostOptions::timeout`](crate::HostOptions::timeout), [`Replica::within`]).
+/// On a member that has diverged, commands, reads and waits fail with [`Error::Diverged`].
 pub struct Replica<M> {
     shared: Arc<Shared<M>>,
     timeout: Duration,
@@ -272,6 +273,7 @@ impl<M: StateMachine> Replica<M> {
     /// [`Error::Unavailable`] if no leader has confirmed the read, or this member has not caught
     /// up, in time.
     pub async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
+        self.shared.mailbox.check_serving()?;
         match timeout_at(after(self.timeout), self.shared.mailbox.read_barrier()?).await {
             Ok(Ok(Ok(()))) => self.read_local(read).await,
             Ok(Ok(Err(why))) => Err(why),
@@ -310,15 +312,12 @@ impl<M: StateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// The reason why the replica has ended.
+    /// [`Error::Diverged`], or the reason why the replica has ended.
     pub async fn wait_for<T>(&self, mut check: impl FnMut(&M) -> Option<T>) -> Result<T, Error> {
         let mailbox = &self.shared.mailbox;
         loop {
             // Created before the check, so that no change after it is missed.
             let changed = mailbox.state_changed().notified();
-            if mailbox.has_ended() {
-                return Err(mailbox.end_reason());
-            }
             if let Some(value) = self.read_local(&mut check).await? {
                 return Ok(value);
             }
@@ -460,7 +459,9 @@ impl<M: StateMachine> Replica<M> {
     }
 
     async fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
-        self.shared.applier.read(read).await.ok_or_else(|| self.shared.mailbox.end_reason())
+        let Shared { mailbox, applier, .. } = &*self.shared;
+        mailbox.check_serving()?;
+        applier.read(read).await.ok_or_else(|| mailbox.end_reason())
     }
 
     async fn administer(&self, request: Request) -> Result<(), Error> {
@@ -530,7 +531,13 @@ impl<M: StateMachine> Proposal<M> {
         A::decode(answer).map_err(|e| Error::NoAnswer { group, why: format!("it cannot be decoded: {e}") })
     }
 
-    fn finish(&mut self, outcome: Outcome) {
+    fn finish(&mut self, mut outcome: Outcome) {
+        // The command was admitted before the verdict, but its answer comes from the wrong state.
+        if outcome.is_ok()
+            && let Err(Error::Diverged { group, .. }) = self.replica.shared.mailbox.check_serving()
+        {
+            outcome = Err(Error::NoAnswer { group, why: "this member's state has diverged".to_owned() });
+        }
         let metrics = &self.replica.shared.runtime.context().metrics;
         metrics.count_proposal(ProposalOutcome::of(&outcome));
         if outcome.is_ok() {

@@ -243,7 +243,7 @@ impl Stream {
         loop {
             // Created before the check, so that no change after it is missed.
             let changed = self.replica.mailbox().state_changed().notified();
-            self.check_running()?;
+            self.replica.mailbox().check_serving()?;
             let StreamBounds { end, is_behind, .. } = self.feed.bounds();
             if !is_behind && end.offset > offset {
                 return Ok(());
@@ -306,11 +306,6 @@ impl Stream {
         self.replica.mailbox().group()
     }
 
-    fn check_running(&self) -> Result<(), Error> {
-        let mailbox = self.replica.mailbox();
-        if mailbox.has_ended() { Err(mailbox.end_reason()) } else { Ok(()) }
-    }
-
     async fn search<T: Send + 'static>(
         &self,
         search: impl Fn(&StreamReader<'_>) -> Result<T, StreamReadError> + Send + 'static,
@@ -320,12 +315,12 @@ impl Stream {
         // No handle keeps the storage, which would keep the log open after a shutdown. While the
         // replica runs, the group with its id is its own.
         let storage = host.log(group)?.group(group);
-        self.check_running()?;
+        self.replica.mailbox().check_serving()?;
         let storage = storage.ok_or(Error::Stopped { group })?;
         let feed = Arc::clone(&self.feed);
         let searching = host.context().tasks.block(move || StreamReader::with(&storage, &feed, search));
         let found = searching.await.map_err(|e| Error::failed(group, e))?;
-        self.check_running()?;
+        self.replica.mailbox().check_serving()?;
         found.map_err(|e| match e {
             StreamReadError::Store(e) => e.into(),
             StreamReadError::Trimmed { offset, first } => Error::Trimmed { group, offset, first },

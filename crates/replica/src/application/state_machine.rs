@@ -126,9 +126,10 @@ pub trait StateMachine: Send + Sync + 'static {
     ///
     /// All members compute it at the same log index, once per
     /// [`digest_interval`](crate::HostOptions::digest_interval), and a member whose digest differs
-    /// is reported in every member's status. The hash function must be the same on every platform
-    /// and in every version of the application. Commands wait for this method, so a large state
-    /// should maintain its hash incrementally.
+    /// is reported in every member's status. If a majority contradicts it, it stops
+    /// [answering its clients](crate::Error::Diverged). The hash function must be the same on every
+    /// platform and in every version of the application. Commands wait for this method, so a large
+    /// state should maintain its hash incrementally.
     fn digest(&self) -> Option<u64> {
         None
     }

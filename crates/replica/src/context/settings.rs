@@ -33,6 +33,7 @@ pub(crate) struct Settings {
     pub(crate) intended_voters: Option<usize>,
     /// Empty if the cluster has no name.
     pub(crate) cluster_name: String,
+    pub(crate) trusts_network: bool,
     pub(crate) application_version: u32,
     pub(crate) max_pending_bytes: u64,
     pub(crate) max_backlog: Option<Duration>,
@@ -68,6 +69,7 @@ impl Default for Settings {
             #[cfg(feature = "admin")]
             intended_voters: None,
             cluster_name: String::new(),
+            trusts_network: false,
             application_version: 0,
             max_pending_bytes: 128 << 20,
             max_backlog: None,

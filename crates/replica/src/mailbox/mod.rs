@@ -71,8 +71,11 @@ pub(crate) struct Mailbox {
     last_index: AtomicU64,
     /// Whether `Inner::ended` is set. Every write of a snapshot checks it, and must not contend.
     has_ended: AtomicBool,
+    /// The index at which this member's digest differs from that of a majority, or 0. Every command
+    /// and read checks it, and must not contend.
+    diverged_at: AtomicU64,
     view: watch::Sender<View>,
-    /// Notified when entries have been applied, and when the replica ends.
+    /// Notified when entries have been applied, and when the replica diverges or ends.
     state_changed: Notify,
     troubles: Troubles,
 }
@@ -207,6 +210,7 @@ impl Mailbox {
             flags,
             last_index: AtomicU64::new(applied),
             has_ended,
+            diverged_at: AtomicU64::new(0),
             view,
             state_changed: Notify::new(),
             troubles: Troubles::default(),
@@ -311,6 +315,18 @@ impl Mailbox {
 
 /// Methods that the application's `Replica` handles call.
 impl Mailbox {
+    /// Fails unless the application's clients may see this replica's state. The library's own reads
+    /// of the membership do not ask, so that a diverged member can still be replaced.
+    pub(crate) fn check_serving(&self) -> Result<(), Error> {
+        if self.has_ended() {
+            return Err(self.end_reason());
+        }
+        match self.diverged_at.load(Ordering::Acquire) {
+            0 => Ok(()),
+            index => Err(Error::Diverged { group: self.group, index }),
+        }
+    }
+
     /// Admits a command, or refuses it without effect.
     pub(crate) fn submit(
         &self,
@@ -396,6 +412,13 @@ impl Mailbox {
 
     pub(crate) fn set_last_index(&self, index: u64) {
         self.last_index.store(index, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_diverged_at(&self, index: Option<u64>) {
+        let index = index.unwrap_or(0);
+        if self.diverged_at.swap(index, Ordering::AcqRel) != index {
+            self.state_changed.notify_waiters();
+        }
     }
 
     /// Frees the unused capacity of the queues.

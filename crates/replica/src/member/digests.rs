@@ -37,6 +37,14 @@ struct Round {
     digests: BTreeMap<u64, u64>,
 }
 
+impl Round {
+    /// The digest that most of these members have reported.
+    fn majority(&self, members: &[u64]) -> Option<u64> {
+        let reported = || members.iter().filter_map(|member| self.digests.get(member).copied());
+        reported().find(|digest| 2 * reported().filter(|other| other == digest).count() > members.len())
+    }
+}
+
 impl Digests {
     pub(crate) fn record(&mut self, member: u64, index: u64, digest: u64, now: u64) {
         let round =
@@ -65,9 +73,7 @@ impl Digests {
         self.results.retain(|member, _| members.contains(member));
         for (&index, round) in &self.rounds {
             let reported = || round.digests.iter().filter(|(member, _)| members.contains(member));
-            let count = |digest: u64| reported().filter(|(_, other)| **other == digest).count();
-            let majority =
-                reported().map(|(_, digest)| *digest).find(|digest| 2 * count(*digest) > members.len());
+            let majority = round.majority(members);
             let is_tie = || {
                 let is_open = |member| !self.results.get(member).is_some_and(|it| it.outweighs_tie_at(index));
                 let mut digests = reported().filter(|(member, _)| is_open(*member)).map(|(_, digest)| digest);
@@ -87,6 +93,12 @@ impl Digests {
                 }
             }
         }
+    }
+
+    /// A member's digest at `index`, if it is that of a majority of `members`.
+    pub(crate) fn in_majority(&self, member: u64, index: u64, members: &[u64]) -> Option<u64> {
+        let round = self.rounds.get(&index)?;
+        round.majority(members).filter(|digest| round.digests.get(&member) == Some(digest))
     }
 
     /// The members that differed in their latest comparison, with its index.

@@ -419,6 +419,7 @@ impl Member {
                 format!("the state of member {member} has diverged: its digest at index {index} differs");
             self.mailbox.troubles().record(TroubleReason::Diverged { member }, problem);
         }
+        self.mailbox.set_diverged_at(digests.outvoted_at(self.node.id()));
         self.gauges.set_diverged(digests.diverged().next().is_some());
     }
 
@@ -467,7 +468,7 @@ impl Member {
             },
             EventKind::Load { from, load } => self.liveness.record_load(from, load, self.now),
             EventKind::Digest { from, index, digest } if self.peers.contains(from) => {
-                self.record_digest(from, Digest { index, value: digest })
+                self.receive_digest(from, index, digest)
             }
             EventKind::Digest { .. } | EventKind::Registration(_) => {}
             EventKind::Outvoted { from, index } => self.record_outvoted(from, index),

@@ -103,6 +103,19 @@ impl Member {
         }
     }
 
+    /// Records a peer's digest, and repeats this member's if a majority contradicts the peer. One
+    /// that has reached the comparison late, or again after a restart, has missed the first copy.
+    pub(super) fn receive_digest(&mut self, peer: u64, index: u64, theirs: u64) {
+        let Some(digests) = &mut self.digests else { return };
+        digests.record(peer, index, theirs, self.now);
+        let own = self.node.id();
+        if let Some(digest) = digests.in_majority(own, index, &[self.peers.ids(), &[own]].concat())
+            && digest != theirs
+        {
+            self.outbox.send(peer, Body::Digest { index, digest });
+        }
+    }
+
     /// Whether a snapshot would pass a diverged state on. That is also reported as a trouble.
     pub(super) fn withholds_snapshot(&self, receiver: u64) -> bool {
         let is_diverged = self.is_outvoted(self.node.id());

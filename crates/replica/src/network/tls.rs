@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier as _;
 use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
@@ -26,6 +26,9 @@ use crate::network::transport::Connection;
 /// The certificate of member `N` must have the DNS name `member-N` among its subject alternative
 /// names, and be valid for both server and client authentication. A peer is accepted only under the
 /// member id in its certificate. Use a separate authority for each cluster.
+///
+/// The cryptography is that of the process's default `CryptoProvider` of rustls. If none is
+/// installed, the feature `tls-aws-lc` or `tls-ring` supplies one.
 #[derive(Clone)]
 pub struct Tls(Arc<RwLock<Arc<TlsConfig>>>);
 
@@ -102,8 +105,30 @@ fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|e| invalid(what, e))
 }
 
+/// The process's default provider, or else that of this crate's features. The features of rustls
+/// itself cannot decide, because its only call that consults them panics unless exactly one is on.
+fn crypto_provider() -> Result<Arc<CryptoProvider>, Error> {
+    if let Some(installed) = CryptoProvider::get_default() {
+        return Ok(Arc::clone(installed));
+    }
+    cfg_select! {
+        feature = "tls-aws-lc" => {
+            Ok(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        }
+        feature = "tls-ring" => {
+            #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but the application has chosen it")]
+            let provider = rustls::crypto::ring::default_provider();
+            Ok(Arc::new(provider))
+        }
+        _ => {
+            Err(Error::NoCryptoProvider)
+        }
+    }
+}
+
 impl TlsConfig {
     fn parse(authorities: &[u8], certificate: &[u8], key: &[u8]) -> Result<TlsConfig, Error> {
+        let provider = crypto_provider()?;
         let mut roots = RootCertStore::empty();
         for authority in certificates("authority", authorities)? {
             roots.add(authority).map_err(|e| invalid("authority", e))?;
@@ -114,10 +139,6 @@ impl TlsConfig {
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|e| invalid("key", e))?;
 
         let roots = Arc::new(roots);
-        // The `ring` provider is deprecated for lacking post-quantum key exchange. The alternative,
-        // aws-lc, takes minutes to build.
-        #[allow(deprecated)]
-        let provider = Arc::new(ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(|e| invalid("authority", e))?;
         let server_verifier =
@@ -205,7 +226,7 @@ impl Tls {
     ///
     /// # Errors
     /// [`Error::Invalid`] if one of them cannot be parsed, or the key does not match the
-    /// certificate.
+    /// certificate; [`Error::NoCryptoProvider`].
     pub fn from_pem(authorities: &[u8], certificate: &[u8], key: &[u8]) -> Result<Tls, Error> {
         Ok(Tls::of(Arc::new(TlsConfig::parse(authorities, certificate, key)?)))
     }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
+use tokio::net::{TcpListener, TcpStream, ToSocketAddrs, lookup_host};
 
 /// Opens byte streams between members. The library does the rest on top: TLS if configured, the
 /// handshake, framing, timeouts and reconnection.
@@ -48,10 +48,46 @@ pub trait Transport: Send + Sync + 'static {
         let _ = stream;
         None
     }
+
+    /// Whether only this machine can open streams to this host, as with a loopback address or pipes
+    /// in memory. The default is false, and a host then starts only with TLS or
+    /// [`HostOptions::trust_network`](crate::HostOptions::trust_network).
+    fn is_local(&self) -> bool {
+        false
+    }
 }
 
-/// Plain TCP. Without `HostOptions::tls` nothing is encrypted or authenticated, so the port must be
-/// reachable only by members.
+/// Who may be able to reach a listener.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Callers are not authenticated.
+    ThisMachine,
+    Anyone,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ListenError {
+    #[error("without TLS it authenticates nobody, so it needs a loopback address")]
+    NotLoopback,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+fn is_loopback(address: &SocketAddr) -> bool {
+    address.ip().to_canonical().is_loopback()
+}
+
+/// Binds the very addresses that it has checked, because a name may resolve differently next time.
+pub(crate) async fn listen(address: &str, reach: Reach) -> Result<TcpListener, ListenError> {
+    let resolved: Vec<SocketAddr> = lookup_host(address).await?.collect();
+    if reach == Reach::ThisMachine && !resolved.iter().all(is_loopback) {
+        return Err(ListenError::NotLoopback);
+    }
+    Ok(TcpListener::bind(resolved.as_slice()).await?)
+}
+
+/// Plain TCP. On an address that is not loopback, a host needs `HostOptions::tls` or
+/// [`HostOptions::trust_network`](crate::HostOptions::trust_network).
 #[derive(Debug)]
 pub struct Tcp {
     listener: TcpListener,
@@ -65,6 +101,10 @@ impl Tcp {
     /// Any OS error, for example if the address is in use.
     pub async fn listen(address: impl ToSocketAddrs) -> io::Result<Tcp> {
         Ok(Tcp { listener: TcpListener::bind(address).await? })
+    }
+
+    pub(crate) fn of(listener: TcpListener) -> Tcp {
+        Tcp { listener }
     }
 
     /// The address that the listener is bound to.
@@ -94,6 +134,10 @@ impl Transport for Tcp {
     fn remote_address(&self, stream: &TcpStream) -> Option<String> {
         stream.peer_addr().ok().map(|address| address.to_string())
     }
+
+    fn is_local(&self) -> bool {
+        self.local_addr().is_ok_and(|address| is_loopback(&address))
+    }
 }
 
 /// A [`Transport::Stream`] as a trait object.
@@ -111,6 +155,8 @@ pub(crate) trait AnyTransport: Send + Sync {
 
     /// Accepts a connection. Also returns its remote address.
     fn next(&self) -> Opening<'_, (Connection, Option<String>)>;
+
+    fn is_only_local(&self) -> bool;
 }
 
 impl<T: Transport> AnyTransport for T {
@@ -124,5 +170,29 @@ impl<T: Transport> AnyTransport for T {
             let address = self.remote_address(&stream);
             Ok((Box::new(stream) as Connection, address))
         })
+    }
+
+    fn is_only_local(&self) -> bool {
+        self.is_local()
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::os::fd::AsFd as _;
+
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn tcp_is_local_only_on_a_loopback_address() {
+        for (address, is_local) in [("127.0.0.1:0", true), ("0.0.0.0:0", false)] {
+            // The socket never listens, so nobody can connect to it.
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.bind(address.parse().unwrap()).unwrap();
+            let bound = std::net::TcpListener::from(socket.as_fd().try_clone_to_owned().unwrap());
+            assert_eq!(Tcp::of(TcpListener::from_std(bound).unwrap()).is_local(), is_local, "{address}");
+        }
     }
 }

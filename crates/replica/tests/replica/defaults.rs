@@ -24,6 +24,7 @@ fn the_defaults_of_a_host_are_unchanged() {
             "scrub_rate: 8388608",
             "scrub_interval: 3600s",
             "max_set_aside: 68719476736",
+            "trusts_network: false",
         ],
     );
 }

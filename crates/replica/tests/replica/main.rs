@@ -24,6 +24,7 @@ mod overload;
 mod own_groups;
 mod partitions;
 mod placement;
+mod plain_text;
 mod quiescence;
 mod rebuild;
 mod recovery_mistakes;

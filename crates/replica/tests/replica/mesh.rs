@@ -198,6 +198,10 @@ impl Mesh {
 impl Transport for Endpoint {
     type Stream = DuplexStream;
 
+    fn is_local(&self) -> bool {
+        true
+    }
+
     async fn connect(&self, address: &str) -> io::Result<DuplexStream> {
         let connect_time = self.mesh.0.lock().connect_time;
         if !connect_time.is_zero() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::raft::{GetEntriesContext, Storage as _};
-use seawall_replica::{Durable, Error, HostOptions, StateMachine, TroubleReason};
+use seawall_replica::{Durable, Error, HostOptions, StateMachine, Stream, TroubleReason};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{
@@ -21,7 +21,7 @@ const SOON: Duration = Duration::from_secs(20);
 const UNLUCKY: u64 = 13;
 
 #[derive(Default)]
-struct Sum {
+pub struct Sum {
     sum: u64,
     is_faulty: bool,
     /// Extra bytes in each snapshot.
@@ -177,6 +177,95 @@ async fn a_diverged_leader_hands_over_and_does_not_spread_its_state() {
     let rebuilt = cluster.replica(3);
     assert_eq!(rebuilt.read(|state| state.sum).await.unwrap(), UNLUCKY);
     assert!(matches!(rebuilt.transfer_leader(1).await, Err(Error::Refused { .. })));
+}
+
+/// Member 3 gets [`UNLUCKY`] wrong.
+async fn with_faulty_follower(options: fn() -> HostOptions) -> Cluster<Sum> {
+    start(options, [Sum::default(), Sum::default(), Sum { is_faulty: true, ..Sum::default() }]).await
+}
+
+/// A group in which member 3 knows that it has diverged.
+pub async fn diverged() -> Cluster<Sum> {
+    let options = || HostOptions::new().digest_interval(Duration::from_secs(10)).snapshot_every(1);
+    let cluster = with_faulty_follower(options).await;
+    cluster.replica(1).propose(UNLUCKY).await.unwrap();
+    status_with(cluster.replica(3), TroubleReason::Diverged { member: 3 }).await;
+    cluster
+}
+
+#[track_caller]
+fn assert_diverged<T: std::fmt::Debug>(result: Result<T, Error>) {
+    let e = result.unwrap_err();
+    assert!(matches!(e, Error::Diverged { .. }) && e.had_no_effect() && !e.is_transient(), "{e}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_diverged_member_answers_no_client_and_can_still_be_removed() {
+    let cluster = with_faulty_follower(|| HostOptions::new().digest_interval(Duration::from_secs(5))).await;
+    let faulty = cluster.replica(3);
+    let stream = Stream::of(faulty);
+    let mut earlier = faulty.submit(UNLUCKY).unwrap();
+    let waits = async { tokio::join!(faulty.wait_for(|_| None::<()>), stream.wait_for(0)) };
+    let (for_state, for_message) = tokio::time::timeout(SOON, waits).await.unwrap();
+    assert_diverged(for_state);
+    assert_diverged(for_message);
+    assert!(matches!(earlier.answer().await, Err(Error::NoAnswer { .. })));
+    assert_diverged(faulty.propose(1).await);
+    assert_diverged(faulty.submit(1));
+    assert_diverged(faulty.read(|state| state.sum).await);
+    for age in [SOON, Duration::MAX] {
+        assert_diverged(faulty.read_within(age, |state| state.sum).await);
+    }
+    assert_diverged(stream.append(&["message"]).await);
+    assert_diverged(stream.read(0, 100).await);
+    assert_diverged(stream.offsets().await);
+    assert_eq!(cluster.replica(2).propose(1).await.unwrap(), UNLUCKY + 1);
+    faulty.set_members([1, 2], []).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_reaches_a_comparison_late_learns_at_once_that_it_has_diverged() {
+    let mut cluster = with_faulty_follower(|| HostOptions::new().digest_interval(SOON)).await;
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
+    cluster.replica(1).propose(UNLUCKY).await.unwrap();
+    sleep(2 * SOON).await;
+    cluster.start_with(3, disk, Sum { is_faulty: true, ..Sum::default() }).await.unwrap();
+    assert_soon_diverged(&cluster).await;
+}
+
+/// Far sooner than the next regular comparison.
+async fn assert_soon_diverged(cluster: &Cluster<Sum>) {
+    let waiting = cluster.replica(3).wait_for(|_| None::<()>);
+    assert_diverged(tokio::time::timeout(Duration::from_secs(3), waiting).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_group_judges_a_diverged_member_again_when_it_restarts() {
+    let mut cluster = diverged().await;
+    sleep(SOON).await;
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
+    cluster.start_with(3, disk, Sum::default()).await.unwrap();
+    // It has loaded a snapshot of its wrong state, and replays no comparison.
+    assert_soon_diverged(&cluster).await;
+
+    cluster.servers.remove(&3);
+    cluster.start_with(3, SimDisk::new(), Sum::default()).await.unwrap();
+    cluster.replica(3).read(|_| ()).await.unwrap();
+    cluster.replica(1).propose(0).await.unwrap();
+    status_when(cluster.replica(1), |status| status.members.iter().all(|it| it.diverged_at.is_none())).await;
+    assert_eq!(cluster.replica(3).read(|state| state.sum).await.unwrap(), UNLUCKY);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_diverged_replica_that_is_opened_again_is_told_the_digests_that_it_has_missed() {
+    let cluster = with_faulty_follower(|| HostOptions::new().digest_interval(SOON)).await;
+    cluster.replica(1).propose(UNLUCKY).await.unwrap();
+    status_with(cluster.replica(3), TroubleReason::Diverged { member: 3 }).await;
+    sleep(2 * SOON).await;
+    let host = &cluster.servers[&3].host;
+    host.stop_group(GROUP).await;
+    let reopened = host.open(GROUP, Sum { is_faulty: true, ..Sum::default() }).await.unwrap();
+    assert_diverged(tokio::time::timeout(SOON, reopened.wait_for(|_| None::<()>)).await.unwrap());
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,6 +12,7 @@ use crate::Fallible;
 pub const USAGE: &str = "\
 further options of a node:
         --tls DIR               use mutual TLS, with ca.pem, member-N.pem and member-N.key in DIR (needs `--features tls`)
+        --trust-network         listen without TLS on an address that is not loopback
         --max-pending-bytes N   refuse writes while this many bytes of them are unanswered
         --segment-size N        the size of the log's segments, in bytes
         --scrub-every N         look for corruption every N seconds, not every hour";
@@ -19,6 +20,7 @@ further options of a node:
 #[derive(Default)]
 pub struct HostArgs {
     tls: Option<PathBuf>,
+    trusts_network: bool,
     max_pending_bytes: Option<u64>,
     segment_size: Option<u64>,
     scrub_every: Option<u64>,
@@ -33,6 +35,7 @@ impl HostArgs {
             let mut value = || words.next().ok_or_else(|| format!("{word} needs a value\n{USAGE}"));
             match word.as_str() {
                 "--tls" => args.tls = Some(value()?.into()),
+                "--trust-network" => args.trusts_network = true,
                 "--max-pending-bytes" => args.max_pending_bytes = Some(value()?.parse()?),
                 "--segment-size" => args.segment_size = Some(value()?.parse()?),
                 "--scrub-every" => args.scrub_every = Some(value()?.parse()?),
@@ -49,8 +52,8 @@ impl HostArgs {
 
     /// The host options of member `id`.
     pub fn options(&self, id: u64) -> Fallible<HostOptions> {
-        let options =
-            self.max_pending_bytes.into_iter().fold(HostOptions::new(), HostOptions::max_pending_bytes);
+        let options = HostOptions::new().trust_network(self.trusts_network);
+        let options = self.max_pending_bytes.into_iter().fold(options, HostOptions::max_pending_bytes);
         let options =
             self.scrub_every.into_iter().fold(options, |o, n| o.scrub(32 << 20, Duration::from_secs(n)));
         match &self.tls {

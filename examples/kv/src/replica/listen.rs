@@ -56,7 +56,7 @@ pub async fn run<M: Pairs>(
     machine: impl Fn(u64) -> M + Send + Sync + 'static,
 ) -> Fallible<()> {
     let listener = TcpListener::bind(args.listen).await.map_err(|e| format!("{}: {e}", args.listen))?;
-    let (port, members) = SharedPort::new();
+    let (port, members) = SharedPort::new(args.listen);
     // `init` waits for every listed host, so a founder lists the future members only afterwards.
     let (future_members, peers): (Vec<_>, Vec<_>) = args
         .peers

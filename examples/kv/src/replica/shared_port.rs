@@ -2,6 +2,7 @@
 //! first frame.
 
 use std::io;
+use std::net::SocketAddr;
 
 use seawall_replica::Transport;
 use tokio::net::TcpStream;
@@ -10,13 +11,16 @@ use tokio::sync::{Mutex, mpsc};
 use crate::wire::Frame;
 
 /// The transport that receives the connections of other members.
-pub(crate) struct SharedPort(Mutex<mpsc::Receiver<TcpStream>>);
+pub(crate) struct SharedPort {
+    address: SocketAddr,
+    incoming: Mutex<mpsc::Receiver<TcpStream>>,
+}
 
 impl SharedPort {
     /// Returns the transport, and the channel on which the listener hands it member connections.
-    pub(crate) fn new() -> (SharedPort, mpsc::Sender<TcpStream>) {
+    pub(crate) fn new(address: SocketAddr) -> (SharedPort, mpsc::Sender<TcpStream>) {
         let (members, incoming) = mpsc::channel(16);
-        (SharedPort(incoming.into()), members)
+        (SharedPort { address, incoming: incoming.into() }, members)
     }
 }
 
@@ -31,6 +35,10 @@ impl Transport for SharedPort {
     }
 
     async fn accept(&self) -> io::Result<TcpStream> {
-        self.0.lock().await.recv().await.ok_or_else(|| io::ErrorKind::NotConnected.into())
+        self.incoming.lock().await.recv().await.ok_or_else(|| io::ErrorKind::NotConnected.into())
+    }
+
+    fn is_local(&self) -> bool {
+        self.address.ip().is_loopback()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use seawall_replica::hooks::AdmissionRefusal;
-use seawall_replica::{Error, Proposal};
+use seawall_replica::{Error, Proposal, Status};
 use tokio::time::{sleep, timeout};
 
 use super::journal::Journal;
@@ -269,6 +269,23 @@ pub async fn propose_and_await(handle: &Handle) -> Result<Position, Error> {
 /// The state of the member, however stale.
 pub async fn local_state(handle: &Handle) -> Option<Position> {
     handle.replica.read_within(Duration::MAX, Journal::position).await.ok()
+}
+
+/// Checks that a member which names only itself as diverged serves no read.
+pub async fn check_diverged_member(handle: &Handle, status: &Status) {
+    let own_verdict = |status: &Status| {
+        let mut named = status.members.iter().filter(|member| member.diverged_at.is_some());
+        match (named.next(), named.next()) {
+            (Some(member), None) if member.id == status.id => member.diverged_at,
+            _ => None,
+        }
+    };
+    let Some(index) = own_verdict(status) else { return };
+    if local_state(handle).await.is_some()
+        && handle.status().await.as_ref().and_then(own_verdict) == Some(index)
+    {
+        fail(Property::DivergenceContained, format!("a diverged member serves a read: {status}"));
+    }
 }
 
 /// Reads a state that may be `age` out of date; a linearizable read if that is zero.

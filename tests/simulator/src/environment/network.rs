@@ -310,6 +310,10 @@ impl Endpoint {
 impl Transport for Endpoint {
     type Stream = Stream;
 
+    fn is_local(&self) -> bool {
+        true
+    }
+
     async fn connect(&self, address: &str) -> io::Result<Stream> {
         let route = loop {
             match with_network(|network| network.route(self.pid, address)) {

@@ -1,0 +1,18 @@
+//! What the packages' features turn on in the dependencies that they share with an application.
+
+use std::process::Command;
+
+use crate::root;
+
+/// rustls panics in the application's own `ServerConfig::builder()` if it has two providers.
+#[test]
+fn the_feature_tls_turns_on_no_provider_of_rustls() {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--locked", "--package=seawall-replica", "--features=tls", "--edges=normal"])
+        .args(["--invert=rustls", "--depth=0", "--format={f}"])
+        .current_dir(root())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "std");
+}
