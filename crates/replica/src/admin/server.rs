@@ -1,19 +1,17 @@
 //! Accepts the connections of the admin endpoint, and authenticates their callers.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::calls;
 use super::message::{ADMIN_VERSION, CallRequest, Greeting, MAX_REQUEST};
 use crate::api::running_host::RunningHost;
-use crate::error::Error;
 use crate::network::Network;
 use crate::network::transport::Connection;
 use crate::reason::TroubleReason;
@@ -29,27 +27,6 @@ const REPLY_TIME: Duration = Duration::from_secs(60);
 
 /// The pause after an error of the listener, such as too many open files.
 const LISTENER_BACKOFF: Duration = Duration::from_millis(100);
-
-/// Who may reach the endpoint.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AdminAccess {
-    /// Callers are not authenticated.
-    LoopbackOnly,
-    #[cfg_attr(not(feature = "tls"), allow(dead_code))]
-    ByCertificate,
-}
-
-pub(crate) async fn listen(address: &str, access: AdminAccess) -> Result<TcpListener, Error> {
-    let cannot_listen = |e| Error::invalid(format!("the admin endpoint cannot listen at {address}: {e}"));
-    let resolved: Vec<SocketAddr> = lookup_host(address).await.map_err(cannot_listen)?.collect();
-    if access == AdminAccess::LoopbackOnly && !resolved.iter().all(|address| address.ip().is_loopback()) {
-        return Err(Error::invalid(format!(
-            "without TLS the admin endpoint authenticates nobody, so it must listen on a loopback address, and \
-             not at {address}"
-        )));
-    }
-    TcpListener::bind(resolved.as_slice()).await.map_err(cannot_listen)
-}
 
 pub(crate) async fn serve(listener: TcpListener, host: Weak<RunningHost>, network: Arc<Network>) {
     let context = network.context();

@@ -14,6 +14,7 @@ use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::Payload;
 use crate::wire::metadata::{Control, StoredAddress};
 use crate::wire::registry::RegistryChange;
+use crate::wire::starts::Start;
 
 pub(crate) struct Controller {
     /// The last index that may hold a membership or metadata change: that of the last change
@@ -23,6 +24,8 @@ pub(crate) struct Controller {
     /// metadata was last found up to date.
     reviewed: Option<u64>,
     last_comparison: Comparison,
+    /// The starts of the hosts that had diverged when that comparison was proposed.
+    judged_starts: Vec<Start>,
 }
 
 /// A comparison of digests that this leader has proposed.
@@ -38,6 +41,7 @@ impl Controller {
             last_change: last_index,
             reviewed: None,
             last_comparison: Comparison { tick: now, index: 0 },
+            judged_starts: Vec::new(),
         }
     }
 
@@ -128,19 +132,30 @@ impl Controller {
         }
     }
 
-    /// Starts a digest comparison if one is due and the log has grown since the last.
+    /// Starts a digest comparison if one is due and the log has grown since the last. It starts one
+    /// at once if a diverged peer has restarted, because that peer has forgotten its verdict.
     pub(crate) fn compare_digests(&mut self, group: &mut LedGroup<'_>) {
         let settings = &group.network.context().settings;
         let Comparison { tick, index } = self.last_comparison;
         let is_due = settings.ticks(group.now - tick) >= settings.digest_interval && group.applied > index;
-        if is_due {
-            let proposed = group.node.propose(Payload::Control(Control::CompareDigests).encode(), NO_TIMEOUT);
-            self.last_comparison = proposed.map_or(self.last_comparison, |entry| Comparison {
-                tick: group.now,
-                index: entry.position().0,
-            });
+        let starts = starts_of_outvoted_peers(group);
+        let has_restarted = starts.iter().any(|start| !self.judged_starts.contains(start));
+        if !is_due && !has_restarted {
+            return;
+        }
+        let compare = Payload::Control(Control::CompareDigests).encode();
+        if let Ok(entry) = group.node.propose(compare, NO_TIMEOUT) {
+            self.last_comparison = Comparison { tick: group.now, index: entry.position().0 };
+            self.judged_starts = starts;
         }
     }
+}
+
+fn starts_of_outvoted_peers(group: &LedGroup<'_>) -> Vec<Start> {
+    let incarnations = &group.network.context().incarnations;
+    let view = group.mailbox.view().borrow();
+    let outvoted = view.members().filter(|member| *member != group.node.id() && (group.is_outvoted)(*member));
+    outvoted.filter_map(|member| incarnations.remembered(member)).collect()
 }
 
 fn missing_updates(group: &LedGroup<'_>) -> Vec<Control> {
