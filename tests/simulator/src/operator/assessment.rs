@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use seawall::raft::{Membership as Role, PeerState};
-use seawall_replica::{Status, TroubleReason};
+use seawall_replica::{Error, Status, TroubleReason};
 use tokio::time::timeout;
 
 use super::founding::{awaits_init, is_only_in_backups, is_unfinished};
 use super::world::{World, with_replica};
-use crate::application::clients::local_state;
+use crate::application::clients::check_diverged_member;
 use crate::oracle::{Configuration, Incarnation, Membership, Position};
 use crate::report::{Property, Violation};
 
@@ -27,7 +27,8 @@ pub enum Assessment {
 
 pub struct Observation {
     pub status: Status,
-    state: Position,
+    /// `None` if the member has diverged, and so refuses reads.
+    state: Option<Position>,
 }
 
 /// The statuses of the healthy hosts that run the group.
@@ -39,8 +40,13 @@ pub async fn observe(
     let mut observations = BTreeMap::new();
     for process in healthy.iter().filter_map(|id| world.server(*id).process()) {
         let observing = with_replica(process, group, |handle| async move {
-            let state = local_state(&handle).await?;
-            Some(Observation { status: handle.status().await?, state })
+            let state = match handle.replica.read_within(Duration::MAX, |it| it.position()).await {
+                Err(Error::Diverged { .. }) => None,
+                read => Some(read.ok()?),
+            };
+            let status = handle.status().await?;
+            check_diverged_member(&handle, &status).await;
+            Some(Observation { status, state })
         });
         if let Ok(Some(Some(observation))) = timeout(RESPONSE, observing).await {
             observations.insert(process.id(), observation);
@@ -108,13 +114,15 @@ pub async fn assess(
     let has_caught_up = |id: &u64| {
         let is_current = |it: &Observation| {
             Membership::shows_health(&it.status)
-                && it.state.commands >= commands
+                && it.state.is_none_or(|state| state.commands >= commands)
                 // The state of a stream may be ahead of its log.
                 && it.status.node.applied >= last_index
                 && it.status.node.corrupt.is_empty()
         };
         let Some(current) = seen.get(id).filter(|it| is_current(it)) else { return false };
-        group.history().rejoin(*id, current.state);
+        if let Some(state) = current.state {
+            group.history().rejoin(*id, state);
+        }
         !group.history().is_stranded(*id)
     };
     if let Some(id) = members.iter().find(|id| !has_caught_up(id)) {

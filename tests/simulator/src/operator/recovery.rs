@@ -446,6 +446,7 @@ async fn check_service(
         });
         let why = match timeout(4 * SOON, served).await {
             Ok(Some(Ok(()))) => continue,
+            Ok(Some(Err(e))) if has_diverged(group, &e) => continue,
             Ok(Some(Err(e))) if e.is_transient() => e.to_string(),
             Ok(_) => return false,
             Err(_) => "a call does not return".to_owned(),
@@ -458,6 +459,12 @@ async fn check_service(
         fail(Property::Serves, format!("member {member}: {why}{}", statuses.collect::<String>()));
     }
     true
+}
+
+/// Whether a member rightly refuses its clients. It need not be a tainted one: a wrong state may
+/// have spread to a majority before the first verdict.
+pub(super) fn has_diverged(group: &Incarnation, error: &Error) -> bool {
+    matches!(error, Error::Diverged { .. }) && !group.placement().tainted.is_empty()
 }
 
 /// Checks that the earlier commands of a member finish without the help of a new one.

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::actions::shut_down;
 use super::assessment::observe;
-use super::recovery::{POLL, SOON, follow_advice, retry};
+use super::recovery::{POLL, SOON, follow_advice, has_diverged, retry};
 use super::server::Server;
 use super::world::{World, with_replica};
 use crate::application::{Cause, Process, clients, stream_clients};
@@ -61,7 +61,9 @@ async fn check_stream(world: &'static World, stream: &'static Incarnation) -> Op
         let reading = with_replica(server.process()?, stream, |handle| async move {
             retry(|| stream_clients::read_all(&handle)).await
         });
-        if let Some(Err(e)) = reading.await.filter(|_| !server.volume().has_bit_rot) {
+        if let Some(Err(e)) = reading.await.filter(|_| !server.volume().has_bit_rot)
+            && !has_diverged(stream, &e)
+        {
             fail(Property::StreamOffsets, format!("{} cannot read {stream}: {e}", server.site));
         }
     }
@@ -255,6 +257,7 @@ async fn check_restart(world: &'static World, random: &mut Random) {
             );
         match timeout(POLL + 4 * world.scenario.latency, read).await {
             Ok(Some(Ok(_))) => return,
+            Ok(Some(Err(e))) if has_diverged(group, &e) => return,
             _ => sleep(Duration::from_millis(100)).await,
         }
     }
