@@ -102,6 +102,12 @@ pub use wal::reader::{Follow, Iter, Reader};
 pub use wal::segment::{Record, RecordHead, SegmentReader};
 pub use wal::{SegmentInfo, Wal};
 
+/// The version of the `metrics` crate to which Seawall reports. Install your recorder with this
+/// module's `set_global_recorder`: a recorder for another version, which would receive nothing,
+/// then does not compile.
+#[cfg(feature = "metrics")]
+pub use metrics;
+
 // Hidden items are for the other packages of this repository, and may change in any release.
 #[doc(hidden)]
 pub use inspect::verify::damage_under;

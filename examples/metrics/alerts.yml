@@ -3,6 +3,17 @@
 groups:
   - name: seawall
     rules:
+      # No target reports a log, or one that answers its scrapes has stopped reporting it.
+      - alert: SeawallMetricsAbsent
+        expr: >-
+          absent(seawall_poisoned)
+          or (up == 1 and on (job, instance) last_over_time(seawall_poisoned[1d]) unless on (job, instance) seawall_poisoned)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Seawall's metrics are missing, so no other alert can fire"
+          description: "Check that the processes run and are scraped, and then the steps in docs/operate/monitoring.md."
+
       - alert: SeawallPoisoned
         expr: seawall_poisoned > 0
         labels: { severity: critical }
@@ -107,6 +118,48 @@ groups:
           summary: "No member has an intact copy of a corrupt entry on {{ $labels.instance }}"
           description: "The group has stopped there. See docs/recover/index.md."
 
+      - alert: SeawallReplicaNoState
+        expr: seawall_replica_stateless_groups > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "A replica on {{ $labels.instance }} has lost its state, and no peer has replaced it for ten minutes"
+          description: "Start any member that is down, or restore one member's snapshot or database from a backup."
+
+      - alert: SeawallReplicaStopped
+        expr: seawall_replica_stopped_groups > 0
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} stores {{ $value }} replicas that it does not run"
+          description: "`seawall cluster status` names the groups. The application must open or delete them."
+
+      # For causes that come and go, such as a lack of file descriptors, and for stalled state machines.
+      - alert: SeawallReplicaCommandsFail
+        expr: >-
+          increase(seawall_replica_proposals_total{outcome=~"unavailable|undecided"}[5m]) > 0
+          unless ignoring (outcome) increase(seawall_replica_proposals_total{outcome="applied"}[5m]) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "All commands on {{ $labels.instance }} have failed for ten minutes"
+          description: "`seawall cluster status` names the cause."
+
+      - alert: SeawallReplicaNoSpace
+        expr: increase(seawall_replica_proposals_total{outcome="no_space"}[5m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses commands, because the disks of their group are nearly full"
+          description: "Add space, or delete data. See docs/recover/host-full-disk.md."
+
+      - alert: SeawallReplicaNearlyFull
+        expr: seawall_replica_nearly_full > 0 unless seawall_full > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full"
+          description: "A large group refuses commands once half of its voters are. See docs/recover/host-full-disk.md."
+
       - alert: SeawallReplicaDegraded
         expr: seawall_replica_degraded_groups > 0
         for: 15m
@@ -150,7 +203,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The members of a group on {{ $labels.instance }} have different states"
-          description: "The replica's status names the member. Stop it, and replace it with a new one."
+          description: "`seawall cluster status` names the member. See docs/recover/diverged-member.md."
 
       - alert: SeawallReplicaDataLoss
         expr: seawall_replica_recovering_groups > 0

@@ -1,17 +1,21 @@
 //! The Prometheus exporter. The log reports its counters and histograms to the installed recorder,
 //! and sets its gauges when it is asked to.
 
-use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use seawall::groups::{Error, GroupLog, LargestGroups};
 
 /// Histogram buckets in seconds, covering everything from a fast device to a stalled one.
 const TIMES: &[f64] =
     &[0.000_1, 0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0];
 
-pub(crate) fn install() -> Result<PrometheusHandle, BuildError> {
-    PrometheusBuilder::new()
+pub(crate) fn install() -> Result<PrometheusHandle, Box<dyn std::error::Error + Send + Sync>> {
+    let recorder = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), TIMES)?
-        .install_recorder()
+        .build_recorder();
+    let exporter = recorder.handle();
+    // This does not compile if the exporter is for another version of `metrics` than Seawall's.
+    seawall::metrics::set_global_recorder(recorder)?;
+    Ok(exporter)
 }
 
 /// Refreshes the gauges. Call it before each scrape, or every few seconds.

@@ -148,9 +148,11 @@ fn address(id: u64) -> String {
 /// Installs the metrics recorder, which must exist before the host starts.
 fn install_metrics() -> Fallible<PrometheusHandle> {
     let seconds = [0.000_1, 0.000_3, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0];
-    let handle = PrometheusBuilder::new()
+    let recorder = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &seconds)?
-        .install_recorder()?;
+        .build_recorder();
+    let handle = recorder.handle();
+    seawall::metrics::set_global_recorder(recorder)?;
     let exporter = handle.clone();
     // Histograms buffer their samples until a scrape or this call.
     tokio::spawn(async move {

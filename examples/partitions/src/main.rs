@@ -52,7 +52,9 @@ fn install_metrics() -> Fallible<PrometheusHandle> {
     let seconds = [0.000_3, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0];
     let builder =
         PrometheusBuilder::new().set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &seconds)?;
-    let metrics = builder.install_recorder()?;
+    let recorder = builder.build_recorder();
+    let metrics = recorder.handle();
+    seawall::metrics::set_global_recorder(recorder)?;
     let exporter = metrics.clone();
     // Histograms buffer their samples until a scrape or this call.
     tokio::spawn(async move {

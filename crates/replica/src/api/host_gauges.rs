@@ -9,6 +9,7 @@ use seawall::raft::RaftLog;
 use tokio::time::sleep;
 
 use crate::api::census;
+use crate::api::group_handle::GroupHandle;
 use crate::api::running_host::RunningHost;
 use crate::api::status::Status;
 use crate::context::Context;
@@ -72,10 +73,13 @@ impl Sampler {
 #[derive(Default)]
 struct Totals {
     is_drained: bool,
+    is_nearly_full: bool,
     running: u32,
     led: u32,
     degraded: u32,
     failed: u32,
+    stopped: u32,
+    stateless: u32,
     lost_entries: usize,
     max_unapplied: u64,
     max_apply_lag: Duration,
@@ -85,10 +89,13 @@ struct Totals {
 
 const TOTAL_GAUGES: &[GaugeSource] = &[
     ("seawall_replica_drained", |totals| totals.is_drained.into()),
+    ("seawall_replica_nearly_full", |totals| totals.is_nearly_full.into()),
     ("seawall_replica_groups", |totals| totals.running.into()),
     ("seawall_replica_led_groups", |totals| totals.led.into()),
     ("seawall_replica_degraded_groups", |totals| totals.degraded.into()),
     ("seawall_replica_failed_groups", |totals| totals.failed.into()),
+    ("seawall_replica_stopped_groups", |totals| totals.stopped.into()),
+    ("seawall_replica_stateless_groups", |totals| totals.stateless.into()),
     ("seawall_replica_lost_entries", |totals| totals.lost_entries as f64),
     ("seawall_replica_max_unapplied_entries", |totals| totals.max_unapplied as f64),
     ("seawall_replica_max_apply_lag_seconds", |totals| totals.max_apply_lag.as_secs_f64()),
@@ -98,13 +105,15 @@ impl Totals {
     fn add(&mut self, status: &Result<Status, Error>) {
         let status = match status {
             Ok(status) => status,
-            Err(Error::Stopped { .. } | Error::Removed { .. }) => return,
+            Err(Error::Removed { .. }) => return,
+            Err(Error::Stopped { .. }) => return self.stopped += 1,
             // Its driver is busy.
             Err(Error::Unavailable { .. }) => return self.running += 1,
             Err(_) => return self.failed += 1,
         };
         self.running += 1;
         self.led += u32::from(status.leader == Some(status.id));
+        self.stateless += u32::from(status.node.awaits_snapshot);
         self.lost_entries += status.node.corrupt.iter().filter(|entry| entry.is_lost).count();
         self.max_unapplied = self.max_unapplied.max(status.unapplied);
         let mut is_degraded = false;
@@ -156,13 +165,28 @@ async fn sample_space(log: RaftLog, gauges: Arc<LogGauges>, context: Arc<Context
     }
 }
 
+/// Leaves out the groups that the application runs on the same log with a loop of its own.
+fn hosted_replicas(host: &RunningHost) -> BTreeMap<u64, Result<GroupHandle, Error>> {
+    let is_applications = |id| {
+        let group = host.log(id).ok().and_then(|log| log.group(id));
+        group.is_some_and(|group| matches!(group.has_member_id(), Ok(true)))
+    };
+    let mut replicas = host.replicas();
+    replicas.retain(|id, replica| replica.is_ok() || !is_applications(*id));
+    replicas
+}
+
 async fn sample_groups(host: Weak<RunningHost>, gauges: Sampler, context: Arc<Context>) {
     let mut peer_lags = BTreeMap::new();
     let mut pause = Duration::ZERO;
     loop {
         sleep(pause.max(context.settings.ticks(GAUGE_TICKS))).await;
-        let Some(replicas) = host.upgrade().map(|host| host.replicas()) else { return };
-        let mut totals = Totals { is_drained: context.balancer.is_drained(), ..Totals::default() };
+        let Some(replicas) = host.upgrade().map(|host| hosted_replicas(&host)) else { return };
+        let mut totals = Totals {
+            is_drained: context.balancer.is_drained(),
+            is_nearly_full: context.disk_space.is_short(context.id),
+            ..Totals::default()
+        };
         census::statuses(replicas, context.settings.timeout)
             .await
             .values()

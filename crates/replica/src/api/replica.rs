@@ -174,12 +174,17 @@ impl<M: StateMachine> Replica<M> {
 
     fn submit_encoded(&self, encoded: Result<Vec<u8>, Error>, version: u32) -> Result<Proposal<M>, Error> {
         let context = self.shared.runtime.context();
-        let checked = encoded
-            .and_then(|bytes| self.check_length(&bytes).and_then(|()| self.check_space()).map(|()| bytes));
+        let checked = encoded.and_then(|bytes| {
+            self.check_length(&bytes)?;
+            self.shared.mailbox.check_serving()?;
+            Ok(bytes)
+        });
         if checked.is_err() {
             context.metrics.count_proposal(ProposalOutcome::of(&checked));
         }
-        let (number, outcome) = self.shared.mailbox.submit(checked?, version, self.timeout)?;
+        let bytes = checked?;
+        self.check_space()?;
+        let (number, outcome) = self.shared.mailbox.submit(bytes, version, self.timeout)?;
         Ok(Proposal {
             replica: self.clone(),
             number,
@@ -221,10 +226,8 @@ impl<M: StateMachine> Replica<M> {
 
     fn check_space(&self) -> Result<(), Error> {
         let Shared { mailbox, applier, .. } = &*self.shared;
-        let Some(short) = applier.blocking_voters().filter(|_| !self.frees_space && !mailbox.has_ended())
-        else {
-            return Ok(());
-        };
+        let Some(short) = applier.blocking_voters().filter(|_| !self.frees_space) else { return Ok(()) };
+        mailbox.context().metrics.count_proposal(ProposalOutcome::NoSpace);
         hooks::reach(mailbox.group(), Moment::Refused(AdmissionRefusal::Space));
         let remedy = match applier.stream_feed() {
             Some(_) => "trim the stream",

@@ -78,6 +78,7 @@ pub(super) async fn watch_space(log: RaftLog, context: Arc<Context>) {
             sleep(longest_interval).await;
             continue;
         };
+        context.metrics.free_bytes.set(sample.free as f64);
         capacity = sample.free.saturating_add(sample.used_by_log).max(capacity);
         let by_default = MAX_KEPT_BYTES.min(capacity / KEPT_FRACTION);
         context.disk_space.set_low(sample.free < by_default);

@@ -1,6 +1,6 @@
 //! The help texts of the metrics that a host exports.
 
-use metrics::{describe_counter, describe_gauge, describe_histogram};
+use seawall::metrics::{describe_counter, describe_gauge, describe_histogram};
 
 /// Each line has a name, a space, and the text.
 const COUNTER_HELP: &str = "\
@@ -77,6 +77,7 @@ seawall_replica_diverged_groups Groups whose members have different digests.
 seawall_replica_drained 1 while this host is drained.
 seawall_replica_failed_groups Groups whose replica here has failed, or could not start.
 seawall_replica_follower_lag_entries On a group's leader, the entries that the slowest follower lacks.
+seawall_replica_free_bytes Free space of the log's disk, with the segments that the log can reuse.
 seawall_replica_groups Groups that run on this host.
 seawall_replica_leader The id of a group's leader, or 0.
 seawall_replica_leaderless_groups Groups for which this host knows no leader.
@@ -84,10 +85,13 @@ seawall_replica_led_groups Groups that this host leads.
 seawall_replica_lost_entries Corrupt entries of which no member has an intact copy.
 seawall_replica_max_apply_lag_seconds The most time by which a state machine on this host is behind.
 seawall_replica_max_unapplied_entries The most committed entries that a state machine on this host lacks.
+seawall_replica_nearly_full 1 while this host is short of disk space.
 seawall_replica_peer_lag_entries The most entries that a peer lacks in a group that this host leads.
 seawall_replica_peer_unreachable 1 while a member of a shared group cannot be reached.
 seawall_replica_pending_bytes Bytes of the commands that have no outcome yet.
 seawall_replica_recovering_groups Groups whose replica here has lost its data, and does not vote yet.
+seawall_replica_stateless_groups Groups whose replica here has lost its state, and waits for a snapshot.
+seawall_replica_stopped_groups Groups whose replica is stored here, but does not run.
 seawall_replica_term A group's term.
 seawall_replica_unapplied_entries Committed entries that a group's state machine lacks.";
 

@@ -30,7 +30,8 @@ type Labels = Vec<(&'static str, String)>;
 
 #[cfg(feature = "metrics")]
 mod backend {
-    pub(crate) use metrics::{Counter, Gauge, Histogram};
+    use seawall::metrics;
+    pub(crate) use seawall::metrics::{Counter, Gauge, Histogram};
 
     pub(super) fn counter(name: &'static str, labels: &super::Labels) -> Counter {
         metrics::counter!(name, labels)
@@ -80,6 +81,7 @@ pub(crate) struct Metrics {
     pub(crate) commit_seconds: Histogram,
     pub(crate) apply_seconds: Histogram,
     pub(crate) pending_bytes: Gauge,
+    pub(crate) free_bytes: Gauge,
     pub(crate) elections: Counter,
     pub(crate) leader_changes: Counter,
     pub(crate) failures: Counter,
@@ -94,13 +96,15 @@ pub(crate) struct Metrics {
     diverged: Gauge,
 }
 
-const OUTCOMES: [&str; 6] = ["applied", "overloaded", "unavailable", "undecided", "refused", "failed"];
+const OUTCOMES: [&str; 7] =
+    ["applied", "overloaded", "no_space", "unavailable", "undecided", "refused", "failed"];
 
 /// How a proposal ended; the label values are in [`OUTCOMES`].
 #[derive(Clone, Copy)]
 pub(crate) enum ProposalOutcome {
     Applied,
     Overloaded,
+    NoSpace,
     Unavailable,
     Undecided,
     Refused,
@@ -136,6 +140,7 @@ impl Metrics {
             commit_seconds: backend::histogram("seawall_replica_commit_seconds", &host),
             apply_seconds: backend::histogram("seawall_replica_apply_seconds", &host),
             pending_bytes: backend::gauge("seawall_replica_pending_bytes", &host),
+            free_bytes: backend::gauge("seawall_replica_free_bytes", &host),
             elections: backend::counter("seawall_replica_elections_total", &host),
             leader_changes: backend::counter("seawall_replica_leader_changes_total", &host),
             failures: backend::counter("seawall_replica_failures_total", &host),

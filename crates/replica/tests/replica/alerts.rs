@@ -9,8 +9,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder};
 use seawall::Options;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
+use seawall::metrics;
 use seawall::raft::RaftOptions;
-use seawall_replica::HostOptions;
+use seawall_replica::{Error, HostOptions};
 use seawall_test_support::raw_records;
 use serde_json::json;
 use tokio::time::sleep;
@@ -19,6 +20,7 @@ use crate::cluster::{Cluster, GROUP, Journal, Note, POISON, address, found, host
 use crate::corruption::{FIRST, corrupt, restarted};
 use crate::mesh::Mesh;
 use crate::tls::Authority;
+use crate::{on_demand, shortages, unfit};
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/metrics/alerts.yml");
 
@@ -42,20 +44,42 @@ fn assert_firing(recorder: &PrometheusRecorder, alerts: &[&str]) {
     assert_firing_after(&vec![samples(recorder); SCRAPES], alerts);
 }
 
+/// Scrapes once a second, for conditions whose gauges flicker or whose counters rise.
+async fn scrapes(recorder: &PrometheusRecorder, between: impl AsyncFn()) -> Vec<BTreeMap<String, String>> {
+    let mut scrapes = Vec::new();
+    for _ in 0..SCRAPES {
+        between().await;
+        scrapes.push(samples(recorder));
+        sleep(Duration::from_secs(1)).await;
+    }
+    scrapes
+}
+
 /// Asserts that exactly these alerts fire after these scrapes, which are a minute apart.
 fn assert_firing_after(scrapes: &[BTreeMap<String, String>], alerts: &[&str]) {
+    assert_firing_among(".*", scrapes, alerts);
+}
+
+/// Asserts that this alert fires, in a condition in which others come and go with the elections.
+fn assert_fires(scrapes: &[BTreeMap<String, String>], alert: &str) {
+    assert_firing_among(alert, scrapes, &[alert]);
+}
+
+/// `pattern` selects the alerts that are compared.
+fn assert_firing_among(pattern: &str, scrapes: &[BTreeMap<String, String>], alerts: &[&str]) {
     let series = |series: &String| {
         let values = scrapes.iter().map(|scrape| scrape.get(series).map_or("_", String::as_str));
         json!({ "series": series, "values": values.collect::<Vec<_>>().join(" ") })
     };
+    let names: BTreeSet<_> = scrapes.iter().flat_map(BTreeMap::keys).collect();
     let firing = |name| json!({ "labels": format!("{{alertname=\"Seawall{name}\"}}"), "value": 1 });
     let test = json!({
         "rule_files": [RULES],
         "tests": [{
             "interval": "1m",
-            "input_series": scrapes[SCRAPES - 1].keys().map(series).collect::<Vec<_>>(),
+            "input_series": names.into_iter().map(series).collect::<Vec<_>>(),
             "promql_expr_test": [{
-                "expr": "group by (alertname) (ALERTS{alertstate=\"firing\"})",
+                "expr": format!("group by (alertname) (ALERTS{{alertstate=\"firing\",alertname=~\"Seawall{pattern}\"}})"),
                 "eval_time": "1h",
                 "exp_samples": alerts.iter().map(firing).collect::<Vec<_>>(),
             }],
@@ -110,6 +134,13 @@ async fn a_healthy_cluster_is_quiet_and_dead_hosts_are_not() {
     cluster.kill(first, CrashStyle::KeepAll);
     sleep(Duration::from_secs(15)).await;
     assert_firing(&recorder, &["ReplicaDegraded", "ReplicaPeerUnreachable"]);
+    // Timeouts beside commands that succeed page nobody.
+    let some_time_out = async || {
+        let replica = cluster.replica(second);
+        replica.within(Duration::ZERO).propose(Note(1, 0)).await.unwrap_err();
+        replica.propose(Note(2, 0)).await.unwrap();
+    };
+    assert_firing_among("ReplicaCommandsFail", &scrapes(&recorder, some_time_out).await, &[]);
     cluster.kill(second, CrashStyle::KeepAll);
     sleep(Duration::from_secs(15)).await;
     assert_firing(&recorder, &["ReplicaNoLeader", "ReplicaPeerUnreachable"]);
@@ -144,11 +175,7 @@ async fn a_full_disk_alerts() {
     sleep(Duration::from_secs(15)).await;
     // The paused replica is silent between its attempts to write, so that a single scrape may or
     // may not count its group as degraded.
-    let mut scrapes = Vec::new();
-    for _ in 0..SCRAPES {
-        scrapes.push(samples(&recorder));
-        sleep(Duration::from_secs(1)).await;
-    }
+    let scrapes = scrapes(&recorder, async || {}).await;
     // Each attempt to preallocate a segment counts as a background error.
     assert_firing_after(&scrapes, &["BackgroundErrors", "Full"]);
 }
@@ -213,4 +240,91 @@ async fn a_certificate_alerts_until_it_is_renewed() {
     host.set_tls(&valid_for(15)).unwrap();
     sleep(Duration::from_secs(15)).await;
     assert_firing(&recorder, &[]);
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn absent_series_alert() {
+    let scrape = |series: &[&str]| series.iter().map(|it| (it.to_string(), "0".to_owned())).collect();
+    let with_up = |series: &[&str]| {
+        let up = ["a", "b", "other"].map(|it| (format!("up{{instance=\"{it}\"}}"), "1".to_owned()));
+        let mut all: BTreeMap<_, _> = scrape(series);
+        all.extend(up);
+        all
+    };
+    let logs = ["seawall_poisoned{instance=\"a\"}", "seawall_poisoned{instance=\"b\"}"];
+    assert_firing_after(&vec![with_up(&logs); SCRAPES], &[]);
+    assert_firing_after(&vec![with_up(&[]); SCRAPES], &["MetricsAbsent"]);
+    // One host is restarted with a build that reports nothing.
+    let mut scrapes = vec![with_up(&logs); 10];
+    scrapes.resize(SCRAPES, with_up(&logs[..1]));
+    assert_firing_after(&scrapes, &["MetricsAbsent"]);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn commands_that_are_refused_for_space_page_although_no_disk_is_full() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let brokers = shortages::brokers([Some(shortages::DISK); 3], HostOptions::new).await;
+    let free = || samples(&recorder)["seawall_replica_free_bytes{member=\"1\"}"].parse::<f64>().unwrap();
+    assert!(free() > shortages::DISK as f64 / 2.0);
+    shortages::exhaust(&brokers[0].topic).await;
+    assert!(free() > 0.0 && free() < shortages::DISK as f64 / 4.0);
+    assert_firing(&recorder, &["ReplicaNearlyFull"]);
+    let append = async || shortages::assert_lacks_space(brokers[0].topic.propose(vec![1]).await);
+    assert_firing_after(&scrapes(&recorder, append).await, &["ReplicaNearlyFull", "ReplicaNoSpace"]);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn a_majority_without_descriptors_pages() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let cluster = Cluster::of_three(1).await;
+    let leader = cluster.settle().await;
+    cluster.servers.values().for_each(|server| server.disk.plan(shortages::lacking(shortages::EMFILE)));
+    while cluster.replica(leader).propose(Note(1, 50_000)).await.is_ok() {}
+    // The members elect a leader whenever they try to resume, so `NoLeader` does not last.
+    let hasty = cluster.replica(leader).within(Duration::from_millis(200));
+    let propose = async || drop(hasty.propose(Note(1, 50_000)).await.unwrap_err());
+    assert_fires(&scrapes(&recorder, propose).await, "ReplicaCommandsFail");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn a_group_whose_members_have_all_lost_their_state_pages() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let _cluster = on_demand::with_old_databases(&Default::default()).await;
+    assert_fires(&scrapes(&recorder, async || {}).await, "ReplicaNoState");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn a_group_that_no_host_runs_or_has_founded_pages() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let cluster = Cluster::of_three(1).await;
+    for host in cluster.hosts() {
+        host.stop_group(GROUP).await;
+    }
+    sleep(Duration::from_secs(3)).await;
+    assert_firing(&recorder, &["ReplicaStopped"]);
+    for host in cluster.hosts() {
+        host.delete_group(GROUP).await.unwrap();
+        host.open(GROUP + 1, Journal::default()).await.unwrap();
+    }
+    sleep(Duration::from_secs(3)).await;
+    assert_firing(&recorder, &["ReplicaNoLeader"]);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn a_diverged_member_pages() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let cluster = unfit::diverged().await;
+    assert!(matches!(cluster.replica(3).propose(1).await, Err(Error::Diverged { .. })));
+    assert_firing(&recorder, &["ReplicaDiverged"]);
 }

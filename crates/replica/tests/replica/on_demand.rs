@@ -26,7 +26,7 @@ struct Transaction {
 
 /// A database that syncs only when it is told to. Its clones share the synced transaction.
 #[derive(Clone, Default)]
-struct Database {
+pub struct Database {
     open: Transaction,
     synced: Arc<Mutex<Transaction>>,
     lacks_view: bool,
@@ -93,7 +93,7 @@ impl Durable for Database {
     }
 }
 
-type Databases = crate::cluster::Cluster<Database>;
+pub type Databases = crate::cluster::Cluster<Database>;
 
 fn options(is_on_demand: bool) -> HostOptions {
     HostOptions::new().snapshot_every(10).snapshots_on_demand(is_on_demand).timeout(Duration::from_secs(60))
@@ -279,16 +279,22 @@ async fn a_lost_database_is_fetched_from_a_peer_or_else_refused() {
     assert!(refused.to_string().contains("Is it the right database?"), "{refused}");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_group_whose_databases_are_all_old_is_unavailable_until_one_is_restored() {
-    let databases = three();
-    let mut cluster = Databases::of(&databases, true).await;
+/// A group whose members were all restarted on databases that are older than their logs.
+pub async fn with_old_databases(databases: &[Database; 3]) -> Databases {
+    let mut cluster = Databases::of(databases, true).await;
     let old = databases[0].after_power_failure().open;
     cluster.propose(55..150).await;
     for (id, disk) in (1..).zip([1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll))) {
         let database = Database { open: old.clone(), ..Database::default() };
         cluster.start_with(id, disk, database).await.unwrap();
     }
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_databases_are_all_old_is_unavailable_until_one_is_restored() {
+    let databases = three();
+    let mut cluster = with_old_databases(&databases).await;
     let mut led_samples = 0;
     for _ in 0..10 {
         sleep(Duration::from_secs(3)).await;

@@ -19,13 +19,13 @@ use tokio::time::sleep;
 use crate::cluster::{Cluster, Note, Syncing, found, found_on, host, host_with, once, status_with};
 use crate::mesh::Mesh;
 
-const DISK: u64 = 24 << 20;
+pub const DISK: u64 = 24 << 20;
 const MESSAGE: usize = 32 << 10;
-const EMFILE: i32 = 24;
+pub const EMFILE: i32 = 24;
 const ENOMEM: i32 = 12;
 
 /// Appends each command. An empty one deletes everything.
-type Topic = InMemory<Vec<u8>, Vec<u8>, ()>;
+pub type Topic = InMemory<Vec<u8>, Vec<u8>, ()>;
 
 fn topic() -> Topic {
     InMemory::new(Vec::new(), |data, message| match message.is_empty() {
@@ -34,15 +34,15 @@ fn topic() -> Topic {
     })
 }
 
-struct Broker {
+pub struct Broker {
     host: Host,
     disk: SimDisk,
     metadata: Replica<Topic>,
-    topic: Replica<Topic>,
+    pub topic: Replica<Topic>,
     _syncing: Syncing,
 }
 
-async fn brokers(spaces: impl AsRef<[Option<u64>]>, options: fn() -> HostOptions) -> Vec<Broker> {
+pub async fn brokers(spaces: impl AsRef<[Option<u64>]>, options: fn() -> HostOptions) -> Vec<Broker> {
     let spaces = spaces.as_ref();
     let last = spaces.len() as u64;
     let mesh = Mesh::default();
@@ -63,7 +63,7 @@ async fn brokers(spaces: impl AsRef<[Option<u64>]>, options: fn() -> HostOptions
 }
 
 /// Floods a topic until its snapshots no longer free enough space.
-async fn exhaust(topic: &Replica<Topic>) {
+pub async fn exhaust(topic: &Replica<Topic>) {
     for _ in 0..10 {
         assert_lacks_space(flood(topic).await);
         sleep(Duration::from_secs(15)).await;
@@ -83,7 +83,7 @@ async fn flood(topic: &Replica<Topic>) -> Result<(), Error> {
     Ok(())
 }
 
-fn assert_lacks_space(result: Result<(), Error>) {
+pub fn assert_lacks_space(result: Result<(), Error>) {
     let e = result.unwrap_err();
     assert!(e.had_no_effect() && e.is_transient() && e.to_string().contains("are nearly full"), "{e}");
 }
@@ -209,7 +209,7 @@ async fn an_idle_host_stops_reporting_a_full_disk_when_the_space_has_returned() 
     );
 }
 
-fn lacking(errno: i32) -> FaultPlan {
+pub fn lacking(errno: i32) -> FaultPlan {
     let calls = [Call::Create, Call::Open, Call::List].into_iter();
     calls.fold(FaultPlan::none(), |plan, call| plan.with(Trigger::From(call, 0), Fault::Os(errno)))
 }
