@@ -6,9 +6,14 @@ mod operate_cluster_new_address {}
 #[doc = include_str!("../../../docs/operate/cluster-tls.md")]
 mod operate_cluster_tls {}
 
+#[cfg(feature = "metrics")]
+#[doc = include_str!("../../../docs/operate/monitoring.md")]
+mod operate_monitoring {}
+
 #[doc = include_str!("../../../docs/service/creating-partitions.md")]
 mod service_creating_partitions {}
 
+#[cfg(feature = "tls")]
 #[doc = include_str!("../../../docs/service/host.md")]
 mod service_host {}
 
