@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use indicatif::{HumanBytes, HumanDuration};
 use seawall_replica::admin::cluster::{Cluster, Group, printable};
-use seawall_replica::admin::{AdminCall, AdminClient, AdminError};
+use seawall_replica::admin::plan::{Change, HostCall, Plan, Purpose, Role, calls_of};
+use seawall_replica::admin::{AdminCall, AdminError};
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::PaceOptions;
-use super::plan::{Change, Plan, Purpose, Role};
 use super::refusals;
 use crate::exit_status::Health;
 use crate::failure::Failure;
@@ -226,31 +226,6 @@ async fn introduce(cluster: &Cluster, to: u64, address: &str, timeout: Duration)
     Ok(())
 }
 
-struct HostCall {
-    client: AdminClient,
-    call: AdminCall,
-}
-
-/// The calls of one change. A new member applies its log before it votes, because a voter that lags
-/// could not stand in for the one that leaves.
-fn calls_of(cluster: &Cluster, state: &Group, change: Change) -> Option<Vec<HostCall>> {
-    let Change { group, to, role } = change;
-    let agent = cluster.agent(state, change.from())?;
-    let on_agent = |call| HostCall { client: agent.clone(), call };
-    let mut calls = Vec::new();
-    if let Some(target) = cluster.hosts.get(&to)
-        && !state.view.voters.contains(&to)
-    {
-        calls.push(on_agent(AdminCall::Add { group, member: to, votes: false }));
-        calls.push(HostCall { client: target.client.clone(), call: AdminCall::CatchUp { group } });
-    }
-    calls.push(on_agent(match role {
-        Role::SuccessorOf(old) => AdminCall::Replace { group, old, new: to },
-        Role::Voter | Role::Learner => AdminCall::Add { group, member: to, votes: role == Role::Voter },
-    }));
-    Some(calls)
-}
-
 async fn make(calls: Option<Vec<HostCall>>, timeout: Duration) -> Result<(), ChangeError> {
     for HostCall { client, call } in calls.ok_or(ChangeError::NoAgent)? {
         let is_wait = matches!(call, AdminCall::CatchUp { .. });
@@ -344,8 +319,9 @@ mod tests {
     use seawall_replica::admin::cluster::AnsweringHost;
     use seawall_replica::admin::{AdminClient, HostOverview, ReplicaOverview};
 
+    use seawall_replica::admin::plan::of_move;
+
     use super::*;
-    use crate::cluster::plan::of_move;
 
     #[test]
     fn a_move_that_cannot_fit_is_refused() {

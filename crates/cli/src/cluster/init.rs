@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use seawall_replica::admin::cluster::{AnsweringHost, Cluster, Group, printable};
+use seawall_replica::admin::cluster::{AnsweringHost, Cluster, Group, list_groups, printable};
 use seawall_replica::admin::{AdminCall, AdminClient, AdminError};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::ChangeOptions;
-use super::status::{POLL_INTERVAL, list_groups};
+use super::status::POLL_INTERVAL;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, Format, say};

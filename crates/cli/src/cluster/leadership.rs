@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::ChangeOptions;
 use super::refusals;
-use super::status::{POLL_INTERVAL, list_groups};
+use super::status::POLL_INTERVAL;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, Format, say};
 use crate::style;
-use seawall_replica::admin::cluster::{Cluster, Group, printable};
+use seawall_replica::admin::cluster::{Cluster, Group, list_groups, printable};
 use seawall_replica::admin::health::why_lacking;
 
 /// A host needs about this long to say why it cannot hand a group over.

@@ -9,19 +9,18 @@ mod delete;
 mod init;
 mod leadership;
 mod maintenance;
-mod plan;
 mod refusals;
 mod remove;
 mod replace;
-mod spread;
 mod status;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use seawall_replica::Tls;
-use seawall_replica::admin::AdminClient;
 use seawall_replica::admin::cluster::{Cluster, ClusterError};
+use seawall_replica::admin::plan::{self, PlanError};
+use seawall_replica::admin::{AdminClient, spread};
 
 use self::maintenance::MaintenanceOptions;
 use crate::exit_status::Health;
@@ -214,6 +213,12 @@ struct PaceOptions {
 
 impl From<ClusterError> for Failure {
     fn from(e: ClusterError) -> Failure {
+        Failure::Undone(e.to_string())
+    }
+}
+
+impl From<PlanError> for Failure {
+    fn from(e: PlanError) -> Failure {
         Failure::Undone(e.to_string())
     }
 }

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use seawall_replica::admin::AdminClient;
 use seawall_replica::admin::cluster::{Cluster, Group};
+use seawall_replica::admin::plan::{self, Change, Role};
 use tokio::time::{Instant, sleep};
 
 use super::MoveOptions;
 use super::changes::{self, Outcomes};
-use super::plan::{self, Change, Role};
 use super::status::POLL_INTERVAL;
 use crate::exit_status::Health;
 use crate::failure::Failure;

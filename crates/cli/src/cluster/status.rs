@@ -12,7 +12,7 @@ use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{Format, say};
 use crate::style;
-use seawall_replica::admin::cluster::{Cluster, Group, printable};
+use seawall_replica::admin::cluster::{Cluster, Group, list_groups, printable};
 use seawall_replica::admin::health::{Finding, Lag, Summary, Verdict, summarize};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,8 +22,7 @@ const MAX_CONFIRMATIONS: usize = 4;
 
 const DETAIL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The groups in a list, and the findings of one kind, that the text shows. The JSON has all.
-const GROUPS_SHOWN: usize = 8;
+/// The findings of one kind that the text shows. The JSON has all.
 const FINDINGS_SHOWN: usize = 20;
 
 pub(super) async fn run(
@@ -86,13 +85,6 @@ fn has_answering_majority(group: &Group) -> bool {
     let voters = &group.view.voters;
     let answering = voters.iter().filter(|voter| group.replicas.contains_key(voter)).count();
     2 * answering > voters.len()
-}
-
-pub(super) fn list_groups(groups: &[u64]) -> String {
-    let shown: Vec<_> = groups.iter().take(GROUPS_SHOWN).map(u64::to_string).collect();
-    let rest = groups.len() - shown.len();
-    let more = if rest > 0 { format!(" and {rest} more") } else { String::new() };
-    format!("{} {}{more}", if groups.len() == 1 { "group" } else { "groups" }, shown.join(", "))
 }
 
 fn print_findings(heading: &str, findings: &[Finding]) {

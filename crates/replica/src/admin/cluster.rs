@@ -8,6 +8,9 @@ use super::client::AdminClient;
 use super::overview::{HostOverview, PeerOverview, ReplicaOverview};
 use crate::util::fork::fork_of;
 
+/// The groups that a list in a message shows.
+const GROUPS_SHOWN: usize = 8;
+
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     #[error("no host answered:{}", .0.iter().map(|it| format!("\n  {}: {}", it.endpoint, it.error)).collect::<String>())]
@@ -59,6 +62,14 @@ pub struct Group {
 /// Text from another process, without the characters that control a terminal.
 pub fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+/// Names some groups, and counts the rest.
+pub fn list_groups(groups: &[u64]) -> String {
+    let shown: Vec<_> = groups.iter().take(GROUPS_SHOWN).map(u64::to_string).collect();
+    let rest = groups.len() - shown.len();
+    let more = if rest > 0 { format!(" and {rest} more") } else { String::new() };
+    format!("{} {}{more}", if groups.len() == 1 { "group" } else { "groups" }, shown.join(", "))
 }
 
 pub(super) fn have_other_ids(first: &ReplicaOverview, second: &ReplicaOverview) -> bool {

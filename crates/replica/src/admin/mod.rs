@@ -24,8 +24,10 @@ pub mod health;
 mod maintenance;
 mod message;
 mod overview;
+pub mod plan;
 mod probe;
 pub(crate) mod server;
+pub mod spread;
 
 #[cfg(feature = "test-hooks")]
 pub use self::calls::call_directly;

@@ -1,21 +1,42 @@
 //! Chooses the replicas that `move`, `replace` and `add` change.
 
+#![allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate)] // Not a stable API.
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::status::list_groups;
-use crate::failure::Failure;
-use seawall_replica::admin::cluster::{Cluster, Group};
+use super::client::AdminClient;
+use super::cluster::{Cluster, ClusterError, Group, list_groups};
+use super::message::AdminCall;
+
+/// Why a command has no plan.
+#[derive(Debug, thiserror::Error)]
+pub enum PlanError {
+    #[error("the two hosts must differ, and ids begin at 1")]
+    InvalidHosts,
+    #[error("no host that answered knows a host {0}")]
+    UnknownHost(u64),
+    #[error("group {group} has no replica to move: its voters are {voters:?}")]
+    NothingToMove { group: u64, voters: Vec<u64> },
+    #[error(
+        "no host is left to vote in {}. Start another host and add its endpoint. For a group outside \
+         `Partitions`, that host must have started the group",
+        list_groups(.0)
+    )]
+    NoHostLeft(Vec<u64>),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+}
 
 /// A host gets a replica of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Change {
-    pub(super) group: u64,
-    pub(super) to: u64,
-    pub(super) role: Role,
+pub struct Change {
+    pub group: u64,
+    pub to: u64,
+    pub role: Role,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub enum Role {
     /// It takes the role of this host, which leaves the group.
     SuccessorOf(u64),
     Voter,
@@ -23,25 +44,25 @@ pub(super) enum Role {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub enum Purpose {
     MoveTo(u64),
     Retire(u64),
     Add,
 }
 
 #[derive(Debug)]
-pub(super) struct Plan {
-    pub(super) purpose: Purpose,
+pub struct Plan {
+    pub purpose: Purpose,
     /// Those of one group are carried out in their order.
-    pub(super) changes: Vec<Change>,
+    pub changes: Vec<Change>,
     /// The reasons why the plan may lack groups.
-    pub(super) gaps: Vec<String>,
+    pub gaps: Vec<String>,
     /// Advice that does not affect the exit status.
-    pub(super) hint: Option<String>,
+    pub hint: Option<String>,
 }
 
 impl Change {
-    pub(super) fn from(self) -> Option<u64> {
+    pub fn from(self) -> Option<u64> {
         match self.role {
             Role::SuccessorOf(from) => Some(from),
             Role::Voter | Role::Learner => None,
@@ -49,27 +70,53 @@ impl Change {
     }
 }
 
-fn check_hosts(cluster: &Cluster, from: Option<u64>, to: u64) -> Result<(), Failure> {
+#[derive(Debug)]
+pub struct HostCall {
+    pub client: AdminClient,
+    pub call: AdminCall,
+}
+
+/// The calls of one change. A new member applies its log before it votes, because a voter that lags
+/// could not stand in for the one that leaves.
+pub fn calls_of(cluster: &Cluster, state: &Group, change: Change) -> Option<Vec<HostCall>> {
+    let Change { group, to, role } = change;
+    let agent = cluster.agent(state, change.from())?;
+    let on_agent = |call| HostCall { client: agent.clone(), call };
+    let mut calls = Vec::new();
+    if let Some(target) = cluster.hosts.get(&to)
+        && !state.view.voters.contains(&to)
+    {
+        calls.push(on_agent(AdminCall::Add { group, member: to, votes: false }));
+        calls.push(HostCall { client: target.client.clone(), call: AdminCall::CatchUp { group } });
+    }
+    calls.push(on_agent(match role {
+        Role::SuccessorOf(old) => AdminCall::Replace { group, old, new: to },
+        Role::Voter | Role::Learner => AdminCall::Add { group, member: to, votes: role == Role::Voter },
+    }));
+    Some(calls)
+}
+
+fn check_hosts(cluster: &Cluster, from: Option<u64>, to: u64) -> Result<(), PlanError> {
     if to == 0 || from == Some(to) {
-        return Err(Failure::Undone("the two hosts must differ, and ids begin at 1".to_owned()));
+        return Err(PlanError::InvalidHosts);
     }
     from.map_or(Ok(()), |from| check_known(cluster, from))
 }
 
-pub(super) fn check_known(cluster: &Cluster, host: u64) -> Result<(), Failure> {
+pub fn check_known(cluster: &Cluster, host: u64) -> Result<(), PlanError> {
     if cluster.address(host).is_none() && !cluster.replica_counts().contains_key(&host) {
-        return Err(Failure::Undone(format!("no host that answered knows a host {host}")));
+        return Err(PlanError::UnknownHost(host));
     }
     Ok(())
 }
 
-pub(super) fn of_add(cluster: &Cluster, group: u64, to: u64) -> Result<Plan, Failure> {
+pub fn of_add(cluster: &Cluster, group: u64, to: u64) -> Result<Plan, PlanError> {
     cluster.host(to)?;
     let change = (!cluster.group(group)?.has(to)).then_some(Change { group, to, role: Role::Learner });
     Ok(Plan { purpose: Purpose::Add, changes: change.into_iter().collect(), gaps: Vec::new(), hint: None })
 }
 
-pub(super) fn of_replace(cluster: &Cluster, old: u64, new: u64) -> Result<Plan, Failure> {
+pub fn of_replace(cluster: &Cluster, old: u64, new: u64) -> Result<Plan, PlanError> {
     check_hosts(cluster, Some(old), new)?;
     let groups = cluster.groups.iter().filter(|(_, group)| group.has(old));
     let changes =
@@ -79,11 +126,11 @@ pub(super) fn of_replace(cluster: &Cluster, old: u64, new: u64) -> Result<Plan, 
 }
 
 /// The groups whose members no replica knows.
-pub(super) fn unknown_groups(cluster: &Cluster) -> Vec<u64> {
+pub fn unknown_groups(cluster: &Cluster) -> Vec<u64> {
     cluster.groups.iter().filter(|(_, group)| group.view.voters.is_empty()).map(|(id, _)| *id).collect()
 }
 
-pub(super) fn gaps_of_replace(cluster: &Cluster, old: u64, unknown: &[u64]) -> Vec<String> {
+pub fn gaps_of_replace(cluster: &Cluster, old: u64, unknown: &[u64]) -> Vec<String> {
     let mut gaps = Vec::new();
     if !unknown.is_empty() {
         gaps.push(format!("not checked, because no replica runs: {}", list_groups(unknown)));
@@ -102,12 +149,7 @@ pub(super) fn gaps_of_replace(cluster: &Cluster, old: u64, unknown: &[u64]) -> V
     gaps
 }
 
-pub(super) fn of_move(
-    cluster: &Cluster,
-    groups: &[u64],
-    from: Option<u64>,
-    to: u64,
-) -> Result<Plan, Failure> {
+pub fn of_move(cluster: &Cluster, groups: &[u64], from: Option<u64>, to: u64) -> Result<Plan, PlanError> {
     check_hosts(cluster, from, to)?;
     let mut planner = Planner::new(cluster, from, to);
     for id in BTreeSet::from_iter(groups) {
@@ -117,12 +159,9 @@ pub(super) fn of_move(
             None => group.view.voters.contains(&to) && !planner.is_unfinished(group),
         };
         if !is_done {
-            let source = planner.source(group).ok_or_else(|| {
-                Failure::Undone(format!(
-                    "group {id} has no replica to move: its voters are {:?}",
-                    group.view.voters
-                ))
-            })?;
+            let source = planner
+                .source(group)
+                .ok_or_else(|| PlanError::NothingToMove { group: *id, voters: group.view.voters.clone() })?;
             planner.add(*id, group, source);
         }
     }
@@ -216,10 +255,9 @@ impl<'a> Planner<'a> {
 
 #[cfg(test)]
 mod tests {
-    use seawall_replica::admin::{AdminClient, HostOverview, ReplicaOverview};
-
     use super::*;
-    use seawall_replica::admin::cluster::AnsweringHost;
+    use crate::admin::cluster::AnsweringHost;
+    use crate::admin::{HostOverview, ReplicaOverview};
 
     /// Host 1 answers for groups 1, 2 and so on, which have these voters.
     fn cluster(voters: impl IntoIterator<Item = Vec<u64>>) -> Cluster {

@@ -1,12 +1,11 @@
 //! Chooses the hosts that get replicas in `retire` and `replicate`.
 
+#![allow(missing_docs, clippy::missing_errors_doc)] // Not a stable API.
+
 use std::collections::BTreeMap;
 
-use seawall_replica::admin::cluster::{Cluster, Group};
-
-use super::plan::{Change, Plan, Purpose, Role, check_known, gaps_of_replace, unknown_groups};
-use super::status::list_groups;
-use crate::failure::Failure;
+use super::cluster::{Cluster, Group, list_groups};
+use super::plan::{Change, Plan, PlanError, Purpose, Role, check_known, gaps_of_replace, unknown_groups};
 
 struct Spreader<'a> {
     cluster: &'a Cluster,
@@ -50,20 +49,16 @@ impl<'a> Spreader<'a> {
         self.changes.push(Change { group: id, to, role });
     }
 
-    fn finish(mut self, purpose: Purpose, gaps: Vec<String>) -> Result<Plan, Failure> {
+    fn finish(mut self, purpose: Purpose, gaps: Vec<String>) -> Result<Plan, PlanError> {
         self.unplaced.dedup();
         if !self.unplaced.is_empty() {
-            return Err(Failure::Undone(format!(
-                "no host is left to vote in {}, and nothing was changed. Start another host and add its endpoint. \
-                 For a group outside `Partitions`, that host must have started the group",
-                list_groups(&self.unplaced)
-            )));
+            return Err(PlanError::NoHostLeft(self.unplaced));
         }
         Ok(Plan { purpose, changes: self.changes, gaps, hint: None })
     }
 }
 
-pub(super) fn of_retire(cluster: &Cluster, host: u64) -> Result<Plan, Failure> {
+pub fn of_retire(cluster: &Cluster, host: u64) -> Result<Plan, PlanError> {
     check_known(cluster, host)?;
     let mut sizes = BTreeMap::<usize, usize>::new();
     cluster.groups.values().for_each(|group| *sizes.entry(group.view.voters.len()).or_default() += 1);
@@ -88,7 +83,7 @@ pub(super) fn of_retire(cluster: &Cluster, host: u64) -> Result<Plan, Failure> {
     spreader.finish(Purpose::Retire(host), gaps_of_replace(cluster, host, &unknown_groups(cluster)))
 }
 
-pub(super) fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize>) -> Result<Plan, Failure> {
+pub fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize>) -> Result<Plan, PlanError> {
     only.iter().try_for_each(|id| cluster.group(*id).map(drop))?;
     let mut spreader = Spreader::new(cluster);
     let mut unknown = Vec::new();
