@@ -140,15 +140,6 @@ pub(super) fn report(
     Ok(if plan.gaps.is_empty() { Health::Good } else { Health::Degraded })
 }
 
-/// Tells the hosts that `leaving` has left all its groups.
-pub(super) async fn announce_retirement(cluster: &Cluster, leaving: u64, options: &PaceOptions) {
-    for host in cluster.hosts.values().filter(|_| !options.change.dry_run) {
-        let call = AdminCall::Retired { member: leaving };
-        // If a host misses the call, a later `init` refuses, and names the retired host.
-        host.client.call::<()>(call, options.change.timeout()).await.ok();
-    }
-}
-
 fn describe(cluster: &Cluster, Change { group, to, role }: Change) -> String {
     let is_learner =
         |host: u64| cluster.groups.get(&group).is_some_and(|it| it.view.learners.contains(&host));

@@ -6,12 +6,12 @@
 
 mod changes;
 mod delete;
+mod evacuate;
 mod init;
 mod leadership;
 mod maintenance;
 mod refusals;
 mod remove;
-mod replace;
 mod status;
 
 use std::path::PathBuf;
@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use seawall_replica::Tls;
 use seawall_replica::admin::cluster::{Cluster, ClusterError};
+use seawall_replica::admin::evacuation::Destination;
 use seawall_replica::admin::plan::{self, PlanError};
 use seawall_replica::admin::{AdminClient, spread};
 
@@ -107,8 +108,7 @@ enum Command {
     },
     /// Replace a host, dead or alive, by another in all its groups
     ///
-    /// Exit status: 0 done; 2 a replica was not moved; 3 all that were seen are moved, but a host,
-    /// such as a dead old one, has not answered, and may have the only copy of other groups.
+    /// Exit status: 0 the old host is a member of no group any more; 2 it may still be.
     Replace {
         /// The host that leaves
         old: u64,
@@ -267,15 +267,11 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
                 let plan = plan::of_move(&cluster, groups, *from, *to)?;
                 changes::run(&cluster, &plan, options.address.as_deref(), &options.pace, format).await
             }
-            Command::Replace { old, new, options } => {
-                replace::run(&clients, *old, *new, options, format).await
+            Command::Replace { old, new, options: MoveOptions { address, pace } } => {
+                evacuate::run(&clients, *old, Destination::Host(*new), address.as_deref(), pace, format).await
             }
             Command::Retire { host, options } => {
-                let cluster = cluster().await?;
-                let plan = spread::of_retire(&cluster, *host)?;
-                let health = changes::run(&cluster, &plan, None, options, format).await?;
-                changes::announce_retirement(&cluster, *host, options).await;
-                Ok(health)
+                evacuate::run(&clients, *host, Destination::Emptiest, None, options, format).await
             }
             Command::Replicate { groups, voters, options } => {
                 let cluster = cluster().await?;

@@ -339,10 +339,10 @@ fn a_dry_run_predicts_a_refusal_and_a_dead_host_is_replaced_with_a_warning() {
     cluster.run("resume 2", 0);
 
     cluster.stop(3);
-    cluster.await_degraded("status", "host 3 is down");
+    cluster.await_degraded("status", "If it is gone for good, run `seawall cluster replace 3 4`");
     is_refused(&cluster, "transfer-leader 1 3", "host 3 is down");
     for command in ["replace 3 4 --dry-run", "replace 3 4", "replace 3 4"] {
-        assert!(cluster.run(command, 3).contains("Keep its disk"));
+        assert!(cluster.run(command, 0).contains("Keep its disk"));
     }
 }
 

@@ -1,5 +1,6 @@
-//! `seawall cluster replace` beside a partition that nobody founds, and beside partitions that keep
-//! appearing. The example `partitions` has the test with foundings that finish.
+//! `seawall cluster replace` and `retire` beside a partition that nobody founds, and beside
+//! partitions that keep appearing. The example `partitions` has the tests with foundings that
+//! finish.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -11,12 +12,12 @@ use crate::cluster::{Cluster, echo};
 fn a_replacement_does_not_wait_its_whole_timeout_for_an_abandoned_founding() {
     let cluster = Cluster::with(|options| options, &[]);
     cluster.run("init 1 --voters 1,2,3", 0);
-    let _unfounded = cluster.runtime.block_on(cluster.hosts[&2].0.open(2, echo(2))).unwrap();
+    let _unfounded = cluster.runtime.block_on(cluster.hosts[&3].0.open(2, echo(2))).unwrap();
     cluster.run("status --group 1 --wait 60", 0);
 
     let began = Instant::now();
-    let text = cluster.run("replace 3 4 --timeout 600", 3);
-    assert!(text.contains("1 of 1 replicas moved") && text.contains("no replica runs: group 2"));
+    let text = cluster.run("replace 3 4 --timeout 600", 2);
+    assert!(text.contains("1 of 1 replicas moved") && text.contains("host 3 may be a member of group 2"));
     assert!(began.elapsed() < Duration::from_secs(60));
 }
 
@@ -37,8 +38,7 @@ fn relay(caller: &TcpStream, endpoint: &str, before_introduce: impl FnOnce()) {
     });
 }
 
-#[test]
-fn a_replacement_fails_if_partitions_still_appear_after_five_rounds() {
+fn fails_if_partitions_still_appear_after_five_rounds(command: &str) {
     let mut cluster = Cluster::with(|options| options, &[1, 2, 3]);
     cluster.run("status --wait 60", 0);
     let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -59,10 +59,20 @@ fn a_replacement_fails_if_partitions_still_appear_after_five_rounds() {
             relay(&caller.unwrap(), &target, || runtime.block_on(create(new_groups.next().unwrap())));
         }
     });
-    let text = cluster.run("replace 3 4", 2);
-    assert!(text.contains("10 of 11 replicas moved") && text.contains("run the command again"));
+    let text = cluster.run(command, 2);
+    assert!(text.contains("10 of 11 replicas moved") && text.contains("still appear on host 3"));
     assert!(!text.contains("FAILED") && !text.contains("REFUSED"));
 
     cluster.endpoints[2] = endpoint;
-    assert!(cluster.run("replace 3 4", 0).contains("1 of 1 replicas moved"));
+    assert!(cluster.run(command, 0).contains("1 of 1 replicas moved"));
+}
+
+#[test]
+fn a_replacement_fails_if_partitions_still_appear_after_five_rounds() {
+    fails_if_partitions_still_appear_after_five_rounds("replace 3 4");
+}
+
+#[test]
+fn a_retirement_fails_if_partitions_still_appear_after_five_rounds() {
+    fails_if_partitions_still_appear_after_five_rounds("retire 3");
 }

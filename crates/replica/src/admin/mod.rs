@@ -20,6 +20,7 @@ mod calls;
 mod client;
 pub mod cluster;
 mod describe;
+pub mod evacuation;
 pub mod health;
 mod maintenance;
 mod message;

@@ -96,14 +96,14 @@ pub fn calls_of(cluster: &Cluster, state: &Group, change: Change) -> Option<Vec<
     Some(calls)
 }
 
-fn check_hosts(cluster: &Cluster, from: Option<u64>, to: u64) -> Result<(), PlanError> {
+pub(super) fn check_hosts(cluster: &Cluster, from: Option<u64>, to: u64) -> Result<(), PlanError> {
     if to == 0 || from == Some(to) {
         return Err(PlanError::InvalidHosts);
     }
     from.map_or(Ok(()), |from| check_known(cluster, from))
 }
 
-pub fn check_known(cluster: &Cluster, host: u64) -> Result<(), PlanError> {
+pub(super) fn check_known(cluster: &Cluster, host: u64) -> Result<(), PlanError> {
     if cluster.address(host).is_none() && !cluster.replica_counts().contains_key(&host) {
         return Err(PlanError::UnknownHost(host));
     }
@@ -116,37 +116,9 @@ pub fn of_add(cluster: &Cluster, group: u64, to: u64) -> Result<Plan, PlanError>
     Ok(Plan { purpose: Purpose::Add, changes: change.into_iter().collect(), gaps: Vec::new(), hint: None })
 }
 
-pub fn of_replace(cluster: &Cluster, old: u64, new: u64) -> Result<Plan, PlanError> {
-    check_hosts(cluster, Some(old), new)?;
-    let groups = cluster.groups.iter().filter(|(_, group)| group.has(old));
-    let changes =
-        groups.map(|(id, _)| Change { group: *id, to: new, role: Role::SuccessorOf(old) }).collect();
-    let gaps = gaps_of_replace(cluster, old, &unknown_groups(cluster));
-    Ok(Plan { purpose: Purpose::MoveTo(new), changes, gaps, hint: None })
-}
-
-/// The groups whose members no replica knows.
-pub fn unknown_groups(cluster: &Cluster) -> Vec<u64> {
-    cluster.groups.iter().filter(|(_, group)| group.view.voters.is_empty()).map(|(id, _)| *id).collect()
-}
-
-pub fn gaps_of_replace(cluster: &Cluster, old: u64, unknown: &[u64]) -> Vec<String> {
-    let mut gaps = Vec::new();
-    if !unknown.is_empty() {
-        gaps.push(format!("not checked, because no replica runs: {}", list_groups(unknown)));
-    }
-    if !cluster.hosts.contains_key(&old) {
-        gaps.push(format!(
-            "host {old} did not answer, so a group whose only copy is there was not seen, and is not moved. Keep \
-             its disk until `status` counts all your groups; `seawall groups DIR` lists those on it"
-        ));
-    }
-    let is_unasked = |id: &u64| *id != old && !cluster.hosts.contains_key(id);
-    let unasked: Vec<_> = cluster.replica_counts().into_keys().filter(is_unasked).collect();
-    if !unasked.is_empty() {
-        gaps.push(format!("hosts {unasked:?} did not answer: groups that only they have were not seen"));
-    }
-    gaps
+pub(super) fn of_replace(groups: &[u64], old: u64, new: u64) -> Plan {
+    let changes = groups.iter().map(|&group| Change { group, to: new, role: Role::SuccessorOf(old) });
+    Plan { purpose: Purpose::MoveTo(new), changes: changes.collect(), gaps: Vec::new(), hint: None }
 }
 
 pub fn of_move(cluster: &Cluster, groups: &[u64], from: Option<u64>, to: u64) -> Result<Plan, PlanError> {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::cluster::{Cluster, Group, list_groups};
-use super::plan::{Change, Plan, PlanError, Purpose, Role, check_known, gaps_of_replace, unknown_groups};
+use super::plan::{Change, Plan, PlanError, Purpose, Role};
 
 struct Spreader<'a> {
     cluster: &'a Cluster,
@@ -58,14 +58,14 @@ impl<'a> Spreader<'a> {
     }
 }
 
-pub fn of_retire(cluster: &Cluster, host: u64) -> Result<Plan, PlanError> {
-    check_known(cluster, host)?;
+pub(super) fn of_retire(cluster: &Cluster, groups: &[u64], host: u64) -> Result<Plan, PlanError> {
     let mut sizes = BTreeMap::<usize, usize>::new();
     cluster.groups.values().for_each(|group| *sizes.entry(group.view.voters.len()).or_default() += 1);
     let usual =
         sizes.into_iter().max_by_key(|(size, groups)| (size % 2, *groups)).map_or(0, |(size, _)| size);
     let mut spreader = Spreader::new(cluster);
-    for (&id, group) in cluster.groups.iter().filter(|(_, group)| group.has(host)) {
+    for &id in groups {
+        let group = cluster.group(id)?;
         let voters = &group.view.voters;
         let role = Role::SuccessorOf(host);
         // An interrupted change has added the successor already.
@@ -80,7 +80,7 @@ pub fn of_retire(cluster: &Cluster, host: u64) -> Result<Plan, PlanError> {
             _ => spreader.add_voter(id, group, role),
         }
     }
-    spreader.finish(Purpose::Retire(host), gaps_of_replace(cluster, host, &unknown_groups(cluster)))
+    spreader.finish(Purpose::Retire(host), Vec::new())
 }
 
 pub fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize>) -> Result<Plan, PlanError> {
