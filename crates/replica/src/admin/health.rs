@@ -158,14 +158,47 @@ fn remedy_for_space(cluster: &Cluster, host: u64) -> String {
     format!("Its largest group is {id} ({mebibytes} MiB). Add space, or {deletion}")
 }
 
+/// A host that can take the place of one that is down: it waits to be added to a group of that
+/// host, or else has no replica yet.
+fn successor_of(cluster: &Cluster, dead: u64) -> Option<u64> {
+    let shared = cluster.groups.values().filter(|group| group.has(dead) && !group.is_partition());
+    let waiting = shared.flat_map(Group::waiting);
+    let empty = cluster.replica_counts().into_iter().filter(|(_, count)| *count == 0).map(|(host, _)| host);
+    waiting.chain(empty).next()
+}
+
+fn advice_on_waiting(cluster: &Cluster, group: u64, host: u64) -> String {
+    let is_replaceable =
+        |other: &u64| cluster.why_down(*other).is_some() && successor_of(cluster, *other) == Some(host);
+    match cluster.replica_counts().into_keys().find(is_replaceable) {
+        Some(dead) => format!(
+            "host {host} waits to be added, and host {dead} is down: start host {dead}, or run `seawall cluster \
+             replace {dead} {host}`"
+        ),
+        None => format!(
+            "host {host} waits to be added: run `seawall cluster add {group} {host}`, or stop the host if you \
+             have retired it"
+        ),
+    }
+}
+
+fn why_host_is_down(cluster: &Cluster, id: u64) -> Option<String> {
+    let why = cluster.why_down(id)?;
+    let remedy = match successor_of(cluster, id) {
+        Some(new) => format!(". If it is gone for good, run `seawall cluster replace {id} {new}`"),
+        None => String::new(),
+    };
+    Some(format!("host {id} is down: {why}{remedy}"))
+}
+
 fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Findings) {
     for silent in &cluster.silent {
         problems.add(&format!("the endpoint {} does not answer: {}", silent.endpoint, silent.error), None);
     }
     for id in cluster.replica_counts().into_keys() {
         let Some(host) = cluster.hosts.get(&id).map(|host| &host.overview) else {
-            match cluster.why_down(id) {
-                Some(why) => problems.add(&format!("host {id} is down: {why}"), None),
+            match why_host_is_down(cluster, id) {
+                Some(why) => problems.add(&why, None),
                 None => troubles
                     .add(&format!("host {id} was not asked: groups that only it has are not shown"), None),
             }
@@ -262,9 +295,7 @@ fn find_strays(cluster: &Cluster, only: Option<u64>, problems: &mut Findings) {
         let is_stray = |host: u64| !group.has(host) && !of_other_group.contains(&host);
         for (&host, replica) in group.replicas.iter().filter(|(host, _)| is_stray(**host)) {
             let text = match !group.is_partition() && group.waiting().any(|waiting| waiting == host) {
-                true => format!(
-                    "host {host} waits to be added: run `seawall cluster add {id} {host}`, or stop the host if you have retired it"
-                ),
+                true => advice_on_waiting(cluster, id, host),
                 false => advice_on_stray(Some(group), host, replica),
             };
             problems.add(&text, Some(id));
