@@ -34,6 +34,10 @@ const MAX_TIME_WITHOUT_PROGRESS: Duration = Duration::from_secs(10);
 /// The time for an application to begin the foundings whose voters it has chosen already.
 const PAUSE: Duration = Duration::from_secs(2);
 
+/// The longest time until the others notice that a host has lost power. A founding that names the
+/// host waits for it that long, and leaves no trace meanwhile.
+const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(15);
+
 /// Where the replicas go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
@@ -87,6 +91,8 @@ pub struct Evacuation {
     destination: Destination,
     phase: Phase,
     rounds: usize,
+    /// From then on, no founding waits for the host.
+    unblocked_at: Instant,
     /// A lagging replica may still show the host in these. A second plan for such a group could
     /// choose another successor, and leave it behind as a learner.
     moved: BTreeSet<u64>,
@@ -119,11 +125,13 @@ impl Evacuation {
             Destination::Host(new) => plan::check_hosts(cluster, Some(host), new)?,
             Destination::Emptiest => plan::check_known(cluster, host)?,
         }
+        let is_unnoticed = !cluster.hosts.contains_key(&host) && cluster.why_down(host).is_none();
         let mut evacuation = Evacuation {
             host,
             destination,
             phase: Phase::Moved,
             rounds: 0,
+            unblocked_at: if is_unnoticed { now + FAILURE_DETECTION_TIME } else { now },
             moved: BTreeSet::new(),
             awaited: BTreeSet::new(),
             progressed_at: now,
@@ -160,7 +168,9 @@ impl Evacuation {
         }
 
         match self.phase {
-            Phase::Moved | Phase::FirstWait => self.phase = Phase::Pause { until: now + PAUSE },
+            Phase::Moved | Phase::FirstWait => {
+                self.phase = Phase::Pause { until: now.max(self.unblocked_at) + PAUSE }
+            }
             Phase::Pause { until } if now < until => {}
             Phase::Pause { .. } => {
                 self.begin_wait(cluster, now);
@@ -290,9 +300,10 @@ mod tests {
     }
 
     #[test]
-    fn a_founding_that_begins_just_after_the_moves_is_moved_too() {
-        let next = decision(&[&[&[1, 3]], &[&[1, 3]], &[&[1, 3], &[]], &[&[1, 3], &[1, 2]]]).unwrap();
-        assert_eq!(next, Next::Move(plan::of_replace(&[2], 2, 3).changes));
+    fn a_founding_that_has_waited_for_the_silent_host_is_moved_too() {
+        let mut answers: Vec<&[&[u64]]> = vec![&[&[1, 3]]; 11];
+        answers.extend([&[&[1, 3][..], &[]][..], &[&[1, 3], &[1, 2]]]);
+        assert_eq!(decision(&answers).unwrap(), Next::Move(plan::of_replace(&[2], 2, 3).changes));
     }
 
     #[test]
