@@ -54,6 +54,8 @@ pub enum Property {
     ConfirmedChange,
     /// On a healthy cluster, a call of the guide has the outcome that the guide describes.
     HealthyProcedure,
+    /// A host that `seawall cluster retire` or `replace` calls empty is a member of no group.
+    HostIsEmptied,
     /// A replica ends as removed only after its removal, and then it does.
     Removal,
     /// A member that is named as diverged does not pass its state on, and no other is named.

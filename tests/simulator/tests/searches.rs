@@ -13,6 +13,7 @@ const RARE_STATES: &[(&str, &str)] = &[
     ("a member needs a corrupt entry that its peers have compacted", "drill-compacted-peers"),
     ("a receiver breaks while another member needs a snapshot", "drill-stalled-receiver"),
     ("a host without replicas survives a restore", "restore-majority"),
+    ("a host is emptied in several rounds", "drill-retire"),
     ("two hosts replace one voter", "drill-replacement"),
     ("an old member returns after a forced recovery", "drill-lost-quorum"),
     ("a majority is restored after an earlier fork", "drill-restore"),

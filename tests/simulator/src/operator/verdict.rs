@@ -66,13 +66,17 @@ async fn ask(server: &'static Server) -> Result<AnsweringHost, SilentEndpoint> {
     }
 }
 
-/// The result of `seawall cluster status`, if its verdict is "healthy".
-pub(super) async fn healthy_cluster(world: &'static World) -> Option<Cluster> {
+/// The state of the cluster, as the CLI sees it.
+pub(super) async fn ask_all(world: &'static World) -> Cluster {
     let asking: JoinSet<_> = world.servers.iter().map(ask).collect();
     let (hosts, silent): (Vec<_>, Vec<_>) = asking.join_all().await.into_iter().partition(Result::is_ok);
     let silent = silent.into_iter().filter_map(Result::err).collect();
-    let cluster =
-        Cluster::merge(hosts.into_iter().flatten().collect(), silent).expect("the hosts are one cluster");
+    Cluster::merge(hosts.into_iter().flatten().collect(), silent).expect("the hosts are one cluster")
+}
+
+/// The result of `seawall cluster status`, if its verdict is "healthy".
+pub(super) async fn healthy_cluster(world: &'static World) -> Option<Cluster> {
+    let cluster = ask_all(world).await;
     (summarize(&cluster, None).verdict == Verdict::Healthy).then_some(cluster)
 }
 

@@ -157,6 +157,10 @@ pub enum Action {
     DrillFormerOnlyVoter,
     /// Fills the disk of one follower of a stream, and then trims the stream.
     DrillFullFollower,
+    /// Runs `seawall cluster replace` while partitions are being founded on the old host.
+    DrillReplace,
+    /// Runs `seawall cluster retire` while partitions are being founded on the host.
+    DrillRetire,
     /// Founds a partition while a host is down.
     DrillNewPartition,
     /// Breaks one voter at any moment of a partition's founding, or just after it.
@@ -322,6 +326,8 @@ impl Action {
             Action::MoveAddress => step.move_address().await,
             Action::CrossAddress => step.cross_address().await,
             Action::DrillReplacement => step.drill_replacement().await,
+            Action::DrillReplace => step.drill_replace().await,
+            Action::DrillRetire => step.drill_retire().await,
             Action::DrillNewPartition => step.drill_new_partition().await,
             Action::DrillBrokenFounder => step.drill_broken_founder().await,
             Action::DrillLostQuorum => step.drill_lost_quorum().await,

@@ -90,7 +90,7 @@ async fn call_twice(world: &World, callers: [&Server; 2], group: &'static Incarn
 
 /// Hosts connect on demand, and the first call from a new directory is refused until the callee has
 /// called back. A founding leaves out such a voter, which would be a second fault.
-async fn connect_all(world: &World) {
+pub(super) async fn connect_all(world: &World) {
     for process in world.processes() {
         let asking = async move { Some(process.service()?.host.locate(UNKNOWN_GROUP).await) };
         process.call(asking).await;

@@ -6,6 +6,7 @@
 
 mod broken_founder;
 mod corruption;
+mod evacuation;
 mod former_only_voter;
 mod full_follower;
 mod lost_quorum;
