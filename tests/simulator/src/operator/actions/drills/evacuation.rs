@@ -154,7 +154,10 @@ impl Step {
         if !groups.iter().all(can_move) || world.servers.iter().any(may_decline) {
             return None;
         }
-        healthy_cluster(world).await?;
+        // The command would also move what is left of a deleted group.
+        if healthy_cluster(world).await?.groups.len() != groups.len() {
+            return None;
+        }
         let may_die = groups.iter().all(|group| has_spare_voter(group) || !group.is_placed_on(host.id));
         let dies = may_die && self.random.one_in(2);
         let others: BTreeSet<u64> = (1..=scenario.hosts).filter(|id| *id != host.id).collect();
