@@ -5,6 +5,7 @@ use std::time::Duration;
 use seawall::raft::{Node, NodeStatus};
 
 use crate::context::telemetry::{GroupMetrics, GroupSample};
+use crate::identity::Standing;
 use crate::mailbox::Mailbox;
 use crate::mailbox::corruption::Corruption;
 
@@ -31,7 +32,7 @@ impl Gauges {
     }
 
     pub(super) fn tick(&mut self, node: &Node, mailbox: &Mailbox, apply_lag: Duration, now: u64) {
-        self.metrics.leaderless.set(node.leader().is_none());
+        self.metrics.leaderless.set(node.leader().is_none() && !has_left(mailbox));
         if now >= self.sample_at {
             self.sample_at = now + SAMPLE_TICKS;
             let status = node.status();
@@ -39,6 +40,16 @@ impl Gauges {
             self.metrics.publish(|| sample(&status, apply_lag));
         }
     }
+}
+
+/// Whether the host has deleted its replica, and the empty one that it has opened since has not
+/// been contacted. A removed member's application does that at each start, and no leader ever
+/// comes. If the group really has none, its members report that.
+fn has_left(mailbox: &Mailbox) -> bool {
+    let context = mailbox.context();
+    let Some(record) = context.incarnations.record(mailbox.group()) else { return false };
+    let has_predecessor = record.standing == Standing::New && record.cluster_id.is_some();
+    has_predecessor && !context.inventory.is_rebuilt(mailbox.group())
 }
 
 fn sample(status: &NodeStatus, apply_lag: Duration) -> GroupSample {
