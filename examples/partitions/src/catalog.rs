@@ -58,6 +58,10 @@ pub(crate) enum Change {
         first_partition: u64,
         host: u64,
     },
+    SetRetention {
+        name: String,
+        retention: Retention,
+    },
     DeleteTopic {
         name: String,
     },
@@ -99,6 +103,11 @@ impl Catalog {
                 let topic = self.topics.values_mut().find(|topic| topic.partitions.start == first_partition);
                 if let Some(topic) = topic.filter(|topic| topic.awaits(host)) {
                     topic.created_on.push(host);
+                }
+            }
+            Change::SetRetention { name, retention } => {
+                if let Some(topic) = self.topics.get_mut(&name) {
+                    topic.retention = retention;
                 }
             }
             Change::DeleteTopic { name } => drop(self.topics.remove(&name)),

@@ -3,6 +3,7 @@
 //! | request | does |
 //! |---|---|
 //! | `PUT /topics/news?partitions=4` | creates a topic unless it exists, and answers once its partitions do. `retain_bytes` and `retain_seconds` limit each partition |
+//! | `PATCH /topics/news?retain_bytes=1000` | replaces both limits of a topic, even if the disks are nearly full |
 //! | `GET /topics` | lists the topics, with the ids of their partitions |
 //! | `DELETE /topics/news` | deletes a topic on all hosts |
 //! | `POST /7` | appends the body to partition 7, and returns its offset |
@@ -66,23 +67,35 @@ impl IntoResponse for Rejection {
 
 type Reply<T> = Result<T, Rejection>;
 
+/// Reads the topics. A change begins with this, so that a host that has left the cluster refuses it
+/// before it could have an effect.
+async fn topics(broker: &Broker) -> Reply<BTreeMap<String, Topic>> {
+    broker.metadata.read(|it| it.state.topics.clone()).await.map_err(unavailable)
+}
+
 /// This host's replica of a partition, or else the way to one.
 async fn route(broker: &Broker, partition: u64, uri: &Uri) -> Reply<Stream> {
     if let Some(replica) = broker.partitions.get(partition) {
+        // A host that was replaced while it was down starts with replicas that are about to end.
+        // The outcome of a command would then be unknown, whereas a failed read has had no effect.
+        if replica.watch().borrow().leader.is_none() {
+            replica.read(|_| ()).await.map_err(unavailable)?;
+        }
         return Ok(replica.stream());
     }
     let is_member = |view: &View| view.voters.iter().chain(&view.learners).any(|id| *id == broker.host.id());
     if !is_member(&broker.metadata.watch().borrow()) {
         return Err(unavailable("this host is not part of the cluster: ask another"));
     }
+    // The view of a replica that has learned of its removal from a peer still has this host.
+    let reading = broker.metadata.read_within(Duration::MAX, |it| it.state.http_addresses.clone());
+    let addresses = reading.await.map_err(unavailable)?;
     let not_found = |_| reject(StatusCode::NOT_FOUND, format!("no host serves partition {partition}"));
     let location = broker.host.locate(partition).await.map_err(not_found)?;
     // A replica without a leader may be stale, and name hosts that would redirect again.
     let leader = location.leader.filter(|leader| *leader != broker.host.id());
-    let reading =
-        broker.metadata.read_within(Duration::MAX, |it| it.state.http_addresses.get(&leader?).cloned());
-    let address =
-        reading.await?.ok_or_else(|| unavailable(format!("partition {partition} has no leader")))?;
+    let address = leader.and_then(|leader| addresses.get(&leader));
+    let address = address.ok_or_else(|| unavailable(format!("partition {partition} has no leader")))?;
     Err(Rejection(Redirect::temporary(&format!("http://{address}{uri}")).into_response().into()))
 }
 
@@ -162,6 +175,7 @@ async fn create_topic(
     if !(1..=MAX_PARTITIONS).contains(&partitions) {
         return Err(reject(StatusCode::BAD_REQUEST, format!("a topic has 1 to {MAX_PARTITIONS} partitions")));
     }
+    topics(&broker).await?;
     let hosts = hosts_for_new_topic(&broker).await?;
     broker.metadata.propose(Change::CreateTopic { name: name.clone(), partitions, retention, hosts }).await?;
     // A client must not use a partition before the catalog has recorded its founding.
@@ -183,17 +197,29 @@ async fn hosts_for_new_topic(broker: &Broker) -> Result<Vec<u64>, Error> {
 }
 
 async fn list_topics(State(broker): State<Broker>) -> Reply<Json<BTreeMap<String, Topic>>> {
-    Ok(Json(broker.metadata.read(|it| it.state.topics.clone()).await?))
+    Ok(Json(topics(&broker).await?))
+}
+
+async fn set_retention(
+    State(broker): State<Broker>,
+    Path(name): Path<String>,
+    Query(retention): Query<Retention>,
+) -> Reply<()> {
+    if !topics(&broker).await?.contains_key(&name) {
+        return Err(reject(StatusCode::NOT_FOUND, format!("there is no topic {name}")));
+    }
+    Ok(broker.metadata.freeing_space().propose(Change::SetRetention { name, retention }).await?)
 }
 
 async fn delete_topic(State(broker): State<Broker>, Path(name): Path<String>) -> Reply<()> {
+    topics(&broker).await?;
     Ok(broker.metadata.freeing_space().propose(Change::DeleteTopic { name }).await?)
 }
 
 pub(crate) fn routes(broker: Broker) -> Router {
     Router::new()
         .route("/topics", get(list_topics))
-        .route("/topics/{name}", put(create_topic).delete(delete_topic))
+        .route("/topics/{name}", put(create_topic).patch(set_retention).delete(delete_topic))
         .route("/{partition}", get(list).put(register_producer).post(append).delete(delete_replica))
         .route("/{partition}/{offset}", get(consume))
         .with_state(broker)

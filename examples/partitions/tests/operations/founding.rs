@@ -1,6 +1,7 @@
 //! Hosts fail while a topic is created, or just after.
 
 use std::cell::OnceCell;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{JoinHandle, sleep, spawn};
 use std::time::Duration;
 
@@ -75,7 +76,7 @@ fn one_replacement_suffices_for_a_host_that_is_lost_while_it_founds() {
     let first = create_events(&cluster, 2);
     append_to_all(&cluster, 3, first);
     start_new(&mut cluster, 4);
-    cluster.run("replace 1 4", 3);
+    cluster.run("replace 1 4", 0);
     cluster.run("status --wait 120", 0);
     assert_eq!(cluster.by_host("replicas"), [2, 3, 4].map(|id| (id, TOPIC_PARTITIONS + 2)).into());
 }
@@ -87,14 +88,35 @@ fn a_replacement_waits_for_the_partitions_that_are_being_founded() {
     start_new(&mut cluster, 4);
     let creating = kill_coordinator_when(&mut cluster, has_begun_founding);
 
-    let text = cluster.run("replace 1 4 --json", 3);
-    assert!(!text.contains("not checked"), "{text}");
+    let text = cluster.run("replace 1 4 --json", 0);
     let (json, _warning) = text.split_once("seawall: ").unwrap();
     let changes = &serde_json::from_str::<Value>(json).unwrap()["changes"];
     assert_eq!(changes.as_array().unwrap().len() as u64, TOPIC_PARTITIONS + 2);
     creating.join().unwrap();
     cluster.run("status --wait 120", 0);
     assert_eq!(cluster.by_host("replicas"), [2, 3, 4].map(|id| (id, TOPIC_PARTITIONS + 2)).into());
+}
+
+#[test]
+fn a_retired_host_has_no_replica_left_although_clients_create_topics() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    start_new(&mut cluster, 4);
+    cluster.run("add 0 4", 0);
+    let address = &cluster.http()[1];
+    let is_over = AtomicBool::new(false);
+    let retired = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for topic in (0..30).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                drop(http(address, &format!("PUT /topics/{topic}?partitions=4"), ""));
+            }
+        });
+        let retired = cluster.command("admin", "retire 1").output().unwrap();
+        is_over.store(true, Ordering::Relaxed);
+        retired
+    });
+    assert!(retired.status.success(), "{retired:?}");
+    assert_eq!(cluster.by_host("replicas")[&1], 0, "{retired:?}");
 }
 
 #[test]

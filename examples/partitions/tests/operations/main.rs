@@ -49,8 +49,8 @@ fn wait_for_partitions(cluster: &Cluster, partitions: u64) {
 /// Starts a new host, which then waits to be added to the metadata group.
 fn start_new(cluster: &mut Cluster, id: u64) {
     cluster.start(id, 0);
-    wait_until(cluster, "the status advises adding the host", || {
-        cluster.status()["problems"].to_string().contains(&format!("seawall cluster add 0 {id}"))
+    wait_until(cluster, "the new host waits", || {
+        cluster.status()["problems"].to_string().contains(&format!("host {id} waits to be added"))
     });
 }
 
@@ -111,15 +111,14 @@ fn hosts_are_restarted_replaced_and_added_without_a_loss() {
     });
     assert!(cluster.run("status", 3).contains("301 lacking a replica"));
     start_new(&mut cluster, 4);
-    assert!(cluster.run("replace 3 4 --dry-run", 3).contains("301 replicas would move"));
+    assert!(cluster.run("replace 3 4 --dry-run", 0).contains("301 replicas would move"));
     let began = Instant::now();
     // The operator's terminal is closed after the first few groups.
     let mut interrupted = cluster.command("admin", "replace 3 4").stdout(Stdio::piped()).spawn().unwrap();
     assert!(BufReader::new(interrupted.stdout.as_mut().unwrap()).lines().nth(20).is_some());
     interrupted.kill().unwrap();
     interrupted.wait().unwrap();
-    // The dead host cannot say whether it has the only copy of a group.
-    cluster.run("replace 3 4", 3);
+    cluster.run("replace 3 4", 0);
     load.end_phase("during the replacement", began);
     cluster.run("status --wait 120", 0);
     assert_eq!(cluster.by_host("replicas"), [(1, 301), (2, 301), (4, 301)].into());
@@ -260,10 +259,61 @@ fn a_topic_is_created_while_a_host_is_dead() {
     }
 
     start_new(&mut cluster, 4);
-    cluster.run("replace 1 4", 3);
+    let advice = cluster.run("status", 3);
+    assert!(advice.contains("`seawall cluster replace 1 4`") && !advice.contains("cluster add"), "{advice}");
+    cluster.run("replace 1 4", 0);
     cluster.run("status --wait 120", 0);
     assert_eq!(cluster.by_host("replicas"), [2, 3, 4].map(|id| (id, 6)).into());
     assert_eq!(http(&hosts[3], &format!("GET /{news}/0"), ""), Some((200, "hello".to_owned())));
+}
+
+#[test]
+fn a_replaced_host_that_starts_again_sends_clients_away_and_raises_no_alert() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 2);
+    cluster.kill(3);
+    start_new(&mut cluster, 4);
+    cluster.run("replace 3 4", 0);
+
+    let address = cluster.http()[2].clone();
+    let requests =
+        ["POST /1", "GET /2", "GET /topics", "PUT /topics/news?partitions=1", "DELETE /topics/default"];
+    for groups in [0.0, 1.0] {
+        cluster.start(3, 0);
+        wait_until(&cluster, "host 3 has no partition left", || {
+            std::thread::scope(|scope| {
+                for request in requests {
+                    let address = &address;
+                    scope.spawn(move || {
+                        let response = http(address, request, "");
+                        assert!(matches!(response, None | Some((503, _))), "{request}: {response:?}");
+                    });
+                }
+            });
+            metric(&cluster, 3, "seawall_replica_groups") == Some(groups)
+                && !cluster.status()["problems"].to_string().contains("has a replica")
+        });
+        assert_eq!(http(&address, "POST /1", "").unwrap().0, 503);
+        assert_eq!(http(&address, "GET /topics", "").unwrap().0, 503);
+        wait_until(&cluster, "host 3 misses no leader", || {
+            metric(&cluster, 3, "seawall_replica_leaderless_groups") == Some(0.0)
+        });
+        cluster.stop(3);
+    }
+}
+
+#[test]
+fn the_retention_of_a_topic_can_be_changed() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    let address = &cluster.http()[0];
+    for message in ["m0", "m1", "m2"] {
+        assert_eq!(http(address, "POST /1", message).unwrap().0, 200);
+    }
+    assert_eq!(http(address, "PATCH /topics/missing?retain_bytes=6", "").unwrap().0, 404);
+    assert_eq!(http(address, "PATCH /topics/default?retain_bytes=6", "").unwrap().0, 200);
+    let retained = Some((200, r#"["m2"]"#.to_owned()));
+    wait_until(&cluster, "old messages expire", || http(address, "GET /1", "") == retained);
 }
 
 #[test]
@@ -338,7 +388,7 @@ fn disks_that_a_topic_has_filled_are_freed() {
     let hosts = cluster.http();
     let load = Load::start(hosts.clone(), FEW_PARTITIONS);
     let large = "x".repeat(256 << 10);
-    for way in ["the program", "the operator"] {
+    for way in ["the program", "the operator", "a shorter retention"] {
         let videos = create_topic(&cluster, 1, "videos?partitions=1");
         wait_for_partitions(&cluster, FEW_PARTITIONS + 1);
         // A refused group saves a snapshot, which may free enough space for some more messages.
@@ -349,13 +399,19 @@ fn disks_that_a_topic_has_filled_are_freed() {
                     .to_string()
                     .contains(&format!("full. Its largest group is {videos} "))
         });
+        let is_free = || cluster.by_host("free_bytes").values().all(|bytes| *bytes > 24 << 20);
+        if way == "a shorter retention" {
+            assert_eq!(http(&hosts[1], "PATCH /topics/videos?retain_bytes=1000000", "").unwrap().0, 200);
+            let append = || http(&hosts[0], &format!("POST /{videos}"), &large).unwrap().0;
+            wait_until(&cluster, "the topic accepts messages again", || is_free() && append() == 200);
+            continue;
+        }
         if way == "the operator" {
             cluster.run(&format!("delete {videos}"), 0);
         } else {
             assert_eq!(http(&hosts[1], "DELETE /topics/videos", ""), Some((200, String::new())));
         }
         wait_for_partitions(&cluster, FEW_PARTITIONS);
-        let is_free = || cluster.by_host("free_bytes").values().all(|bytes| *bytes > 24 << 20);
         wait_until(&cluster, &format!("{way} has freed the space"), is_free);
     }
     load.check_nothing_is_lost();
