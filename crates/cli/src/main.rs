@@ -89,8 +89,8 @@ enum Command {
     /// groups, and checks the snapshots that groups reference.
     ///
     /// Exit status: 0 no corruption was found; 1 the log is corrupt, so that either an open or a
-    /// read of the corrupt part fails; 2 it could not be examined, or not completely with
-    /// --complete; 3 it opens, and the open truncates a torn tail that is not known to have been
+    /// read of the corrupt part fails; 2 it could not be examined, or not completely, as without
+    /// its key; 3 it opens, and the open truncates a torn tail that is not known to have been
     /// durable.
     Verify(verify::Args),
     /// Show identity, segments and sizes, and what the next open would truncate
