@@ -25,9 +25,9 @@ pub(crate) struct Args {
     /// The log's standby directory, if it is no longer at the path that the log records
     #[arg(long, value_name = "DIR")]
     standby: Option<PathBuf>,
-    /// Exit with status 2 if a check is left out for lack of a key or a codec
-    #[arg(long)]
-    complete: bool,
+    /// Has no effect: an incomplete check always fails
+    #[arg(long = "complete", hide = true)]
+    _complete: bool,
 }
 
 /// The result of verifying a log.
@@ -158,10 +158,8 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let disk =
         args.standby.as_ref().map_or_else(|| open_log(dir), |standby| open_log_with_standby(dir, standby))?;
     let found = verify_disk(&disk, format)?;
-    let falls_short = args.complete && !found.is_complete();
     if format == Format::Json {
-        let document = document(&found);
-        say!("{:#}", json!(Document { ok: document.ok && !falls_short, ..document }));
+        say!("{:#}", json!(document(&found)));
     } else {
         say!("{}", found.log);
         if let Some(of) = &found.groups {
@@ -178,10 +176,10 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
             say!("to see how it can be repaired: {}", repair_command(dir));
         }
     }
-    if falls_short && found.verdict != Verdict::Damaged {
+    if !found.is_complete() && found.verdict != Verdict::Damaged {
         crate::output::flush();
         return Err(Failure::Undone(
-            "the check is incomplete, and --complete was given. Pass --key-file for an encrypted log. A log with \
+            "the check is incomplete. Pass --key-file for an encrypted log. A log with \
              the application's own codec needs the library's `verify_on`, with that codec"
                 .to_owned(),
         ));
@@ -222,13 +220,19 @@ fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<
             repair_command(dir)
         )));
     }
-    // If the log cannot be read, its groups are skipped, and the verification reports the problem.
-    let log = log.ok();
-    log.iter().try_for_each(keys::check_given)?;
-    match log.as_ref().map_or(Kind::Records, |log| space_usage::kind(disk.path(), log)) {
+    let log = match log {
+        Ok(log) => log,
+        // The groups are skipped, so only a verdict of corruption can be trusted.
+        Err(e) => {
+            let found = verify_records(disk, None, progress)?;
+            return if found.verdict == Verdict::Damaged { Ok(found) } else { Err(e.into()) };
+        }
+    };
+    keys::check_given(&log)?;
+    match space_usage::kind(disk.path(), &log) {
         Kind::Raft => verify_raft(disk, progress),
         Kind::Groups => verify_groups(disk, progress),
-        Kind::Records => verify_records(disk, log.as_ref(), progress),
+        Kind::Records => verify_records(disk, Some(&log), progress),
     }
 }
 
@@ -290,7 +294,7 @@ fn verify_raft(_: &Arc<dyn Disk>, _: impl FnMut(VerifyProgress)) -> Result<Verif
 /// The document of `--json`.
 #[derive(Serialize)]
 struct Document<'a> {
-    /// Whether no corruption was found and, with `--complete`, no check was left out.
+    /// Whether no corruption was found and no check was left out.
     ok: bool,
     /// Whether no check was left out.
     complete: bool,
@@ -310,7 +314,7 @@ struct GroupsDocument {
 
 fn document(found: &Verified) -> Document<'_> {
     Document {
-        ok: found.verdict != Verdict::Damaged,
+        ok: found.verdict != Verdict::Damaged && found.is_complete(),
         complete: found.is_complete(),
         verdict: found.verdict,
         log: &found.log,
@@ -320,5 +324,40 @@ fn document(found: &Verified) -> Document<'_> {
             snapshots: of.snapshots,
             problems: of.problems.iter().map(ToString::to_string).collect(),
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use seawall::groups::GroupOptions;
+    use seawall::io::File;
+    use seawall::io::sim::SimDisk;
+    use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor};
+
+    use super::*;
+
+    #[derive(Clone, Default)]
+    struct FirstReadFails(Arc<AtomicBool>);
+
+    impl Interceptor for FirstReadFails {
+        fn read_at(&self, file: &dyn File, _: &str, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+            if !self.0.swap(true, Ordering::Relaxed) {
+                return Err(io::Error::other("a passing fault"));
+            }
+            file.read_at(buf, offset)
+        }
+    }
+
+    #[test]
+    fn a_read_error_that_hides_the_groups_is_no_success() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());
+        let log = GroupOptions::new().open_on(Arc::clone(&disk)).unwrap();
+        log.create_group(1, None).unwrap();
+        log.close().unwrap();
+        let verified = verify(&InterceptedDisk::wrap(disk, FirstReadFails::default()), |_| {});
+        assert!(matches!(verified, Err(Failure::Undone(why)) if why.contains("a passing fault")));
     }
 }
