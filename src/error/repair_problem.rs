@@ -135,6 +135,6 @@ impl RepairProblem {
         let is_segment = file.extension().is_some_and(|extension| extension == "seg");
         let is_file = is_segment || file.ends_with("superblock");
         let dir = file.parent().filter(|_| is_file).unwrap_or(file);
-        format!(". A repair without a mode can continue here: `seawall repair {}`", quoted(dir))
+        format!(". A full repair can continue here: `seawall repair {}`", quoted(dir))
     }
 }

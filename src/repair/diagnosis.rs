@@ -49,20 +49,10 @@ pub struct Request {
     pub oldest: Option<SegmentId>,
 }
 
-impl Request {
-    fn may_rebuild_superblock(&self) -> bool {
-        matches!(self.only, None | Some(Only::Superblock))
-    }
-}
-
 /// The one kind of step that a restricted plan may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Only {
-    /// Write a new superblock.
-    Superblock,
-    /// Rewrite corrupt footers.
-    Footers,
     /// Truncate the log at the first corruption.
     Cut,
     /// Drop the groups that need corrupt data.
@@ -114,7 +104,7 @@ impl Diagnosis {
     pub fn of(disk: &Arc<dyn Disk>, request: Request) -> Result<Diagnosis> {
         let mut foreign_superblock = None;
         let (problems, found) = match SuperblockFile::read(disk) {
-            Ok(superblock) if request.may_rebuild_superblock() && is_of_another_log(disk, &superblock) => {
+            Ok(superblock) if request.only.is_none() && is_of_another_log(disk, &superblock) => {
                 foreign_superblock = Some(superblock.uuid);
                 (vec![unusable_superblock(disk)], None)
             }
@@ -145,7 +135,10 @@ impl Diagnosis {
             request,
         };
         if !diagnosis.problems.is_empty() {
-            diagnosis.restore_files()?;
+            match diagnosis.request.only {
+                None => diagnosis.restore_files()?,
+                Some(_) => diagnosis.overlay.set_superblock(diagnosis.superblock),
+            }
         }
         Ok(diagnosis)
     }
@@ -164,7 +157,6 @@ impl Diagnosis {
     }
 
     fn restore_files(&mut self) -> Result<()> {
-        let only = self.request.only;
         let uuid = self.superblock.uuid;
         let is_backup = |source: &&Arc<dyn Disk>| identity(source).is_ok_and(|found| found == Some(uuid));
         let backups: Vec<_> = self.request.sources.iter().filter(is_backup).cloned().collect();
@@ -184,19 +176,18 @@ impl Diagnosis {
                 problems: &self.problems_left,
                 diverged: &mut self.diverged,
             };
-            match only {
-                None if is_intact && round == 0 => restorer.first_round(&self.disk, &backups)?,
-                None => restorer.next_round(&backups, is_intact)?,
-                Some(Only::Footers) => restorer.footers()?,
-                Some(Only::Superblock | Only::Cut | Only::DropGroups | Only::Copies) => {}
+            if is_intact && round == 0 {
+                restorer.first_round(&self.disk, &backups)?;
+            } else {
+                restorer.next_round(&backups, is_intact)?;
             }
             if self.steps == before {
                 break;
             }
         }
-        let oldest = match (self.request.oldest, only) {
-            (None, None) => self.segment_of_checkpoint()?,
-            (chosen, _) => chosen,
+        let oldest = match self.request.oldest {
+            None => self.segment_of_checkpoint()?,
+            chosen => chosen,
         };
         match oldest.filter(|oldest| is_intact && self.has_problem_before(*oldest)) {
             Some(oldest) => self.begin_with(oldest),
@@ -228,11 +219,8 @@ impl Diagnosis {
     /// Rebuilds a lost superblock from the overlay, and verifies the overlay with it.
     fn settle_superblock(&mut self) -> Result<()> {
         if self.is_superblock_lost() {
-            let Request { oldest, owner, only, .. } = self.request;
-            let mut rebuilt = rebuild(&self.overlay.as_disk(), oldest, owner)?;
-            if only.is_some() {
-                rebuilt = rebuilt.without_doubt()?;
-            }
+            let Request { oldest, owner, .. } = self.request;
+            let rebuilt = rebuild(&self.overlay.as_disk(), oldest, owner)?;
             self.superblock = rebuilt.superblock;
             self.origin = Origin::Rebuilt { newest_chain: rebuilt.after_gap };
             self.use_surviving_superblock()?;
@@ -501,10 +489,10 @@ fn no_segment(disk: &Arc<dyn Disk>) -> Error {
 /// The corruption of a log whose superblock could not be read because of `error`. Returns the error
 /// if the plan cannot rebuild that superblock.
 fn lost_superblock(disk: &Arc<dyn Disk>, request: &Request, error: Error) -> Result<Vec<Corruption>> {
-    let may_rebuild = request.may_rebuild_superblock();
+    let may_rebuild = request.only.is_none();
     match (&error, Dirs::of(disk).standby()) {
         // A new superblock would turn the part that was copied into a log that looks whole.
-        (Error::Corruption(c), _) if c.is_unfinished_copy() && request.only.is_none() => Err(error),
+        (Error::Corruption(c), _) if c.is_unfinished_copy() => Err(error),
         (Error::Corruption(_), _) if may_rebuild => damage_on(disk),
         (Error::Standby { problem: StandbyProblem::Missing, .. }, Some(standby))
             if may_rebuild && !segments_from(SegmentId::default(), &standby)?.is_empty() =>

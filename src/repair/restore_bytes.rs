@@ -136,7 +136,7 @@ impl Restorer<'_> {
 
     /// A footer is cleared only if its segment's records are intact, because it is the only
     /// description of those that are not.
-    pub(super) fn footers(&mut self) -> Result<()> {
+    fn footers(&mut self) -> Result<()> {
         for UnchainedSegment { segment, end, .. } in self.corrupt_segments()? {
             let (of_footer, of_records): (Vec<&Corruption>, _) = (self.problems.iter())
                 .filter(|c| c.file == segment.path && c.missing.is_none())

@@ -110,7 +110,6 @@ impl RepairPlan {
             || plan.diagnosis.begins_later()?;
         match (only, plan.rules.is_some()) {
             (Some(Only::Cut), _) => plan.salvage = Some(Salvage::by_cut(Plan::of(&disk, Choice::Cut)?)),
-            (Some(Only::Footers | Only::Superblock), _) => {}
             (None, _) if !has_work => {}
             (_, true) => plan.plan_groups()?,
             (_, false) => plan.salvage = Some(Salvage::of(&mut plan.diagnosis)?),

@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-use seawall::repair::{Consent, Only};
-
-const RESTRICTIONS: &str = "Restrict the repair to one kind of step";
+use seawall::repair::Consent;
 
 /// Repair a corrupt log. Without --yes it only shows the plan.
 ///
@@ -13,9 +11,9 @@ const RESTRICTIONS: &str = "Restrict the repair to one kind of step";
 /// least that must be discarded, and says what a Raft member must do afterwards.
 ///
 /// Exit status: 0 the log opens and verifies; 1 it is still corrupt; 2 the command could not be
-/// carried out. A restricted repair exits with 0 once its step is applied and the log opens.
+/// carried out, or could not check the log.
 #[derive(clap::Args)]
-#[command(group = clap::ArgGroup::new("mode").args(["cut", "drop_groups", "rebuild_footers", "rebuild_superblock", "give_up_standby", "undo"]))]
+#[command(group = clap::ArgGroup::new("mode").args(["cut", "give_up_standby", "undo"]))]
 pub(crate) struct Args {
     /// The log's directory
     pub(super) dir: PathBuf,
@@ -26,23 +24,23 @@ pub(crate) struct Args {
     /// Only show what would be done (the default)
     #[arg(long, conflicts_with = "yes")]
     pub(super) dry_run: bool,
-    /// Apply the steps that lose nothing, or the step that the repair is restricted to
+    /// Apply the steps that lose nothing
     #[arg(long)]
     pub(super) yes: bool,
     /// With --yes: also apply the steps that lose data. With --undo: discard what was written since
     /// the repair
-    #[arg(long, conflicts_with_all = ["cut", "drop_groups", "rebuild_footers", "rebuild_superblock", "give_up_standby"])]
+    #[arg(long, conflicts_with = "give_up_standby")]
     pub(super) accept_loss: bool,
     /// If the superblock is lost: the owner of the log (for a Raft log: its node id); the segments
     /// do not record it
-    #[arg(long, conflicts_with_all = ["cut", "drop_groups", "rebuild_footers", "undo"])]
+    #[arg(long, conflicts_with_all = ["cut", "undo"])]
     pub(super) owner: Option<u64>,
     /// The log's standby directory, if the superblock that recorded it is lost
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["cut", "drop_groups", "rebuild_footers"])]
+    #[arg(long, value_name = "DIR", conflicts_with = "cut")]
     pub(super) standby: Option<PathBuf>,
     /// Make the log begin with the segment that has this number, if the superblock or an older
     /// segment is corrupt or missing. Older segments are discarded
-    #[arg(long, conflicts_with_all = ["cut", "drop_groups", "rebuild_footers", "undo"])]
+    #[arg(long, conflicts_with_all = ["cut", "undo"])]
     pub(super) oldest: Option<u64>,
     /// Restore every file to its state before the last repair. If the log has been written to
     /// since, this needs --accept-loss
@@ -57,33 +55,14 @@ pub(crate) struct Args {
     /// be undone
     #[arg(long)]
     pub(super) give_up_standby: bool,
-    /// Truncate the log at the first corruption, discarding everything after it
-    #[arg(long, help_heading = RESTRICTIONS)]
+    /// Instead of the plan, truncate the log at the first corruption, and discard everything after
+    /// it. This needs no codec
+    #[arg(long)]
     pub(super) cut: bool,
-    /// Drop the groups that need an unreadable entry or snapshot. All other groups are kept intact
-    #[arg(long, help_heading = RESTRICTIONS)]
-    pub(super) drop_groups: bool,
-    /// Remove corrupt footers; the next open scans those segments and writes new ones
-    #[arg(long, help_heading = RESTRICTIONS)]
-    pub(super) rebuild_footers: bool,
-    /// Rebuild the superblock from the segments, if it is missing or both of its slots are corrupt
-    #[arg(long, help_heading = RESTRICTIONS)]
-    pub(super) rebuild_superblock: bool,
 }
 
 impl Args {
-    /// A restricted repair applies its step even if that loses data.
     pub(super) fn consent(&self) -> Consent {
-        if self.accept_loss || self.only().is_some() { Consent::Loss } else { Consent::Lossless }
-    }
-
-    pub(super) fn only(&self) -> Option<Only> {
-        let flags = [
-            (self.cut, Only::Cut),
-            (self.drop_groups, Only::DropGroups),
-            (self.rebuild_footers, Only::Footers),
-            (self.rebuild_superblock, Only::Superblock),
-        ];
-        flags.into_iter().find_map(|(is_given, only)| is_given.then_some(only))
+        if self.accept_loss { Consent::Loss } else { Consent::Lossless }
     }
 }

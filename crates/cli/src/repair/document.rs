@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use seawall::groups::Position;
 use seawall::groups::repair::{GroupOutline, KeyOutline, LostEntries, NewSnapshot};
-use seawall::repair::{FileAction, Loss, NewSuperblock, Only, Plan};
+use seawall::repair::{FileAction, Loss, NewSuperblock, Plan};
 use seawall::{Lsn, SegmentId};
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ pub(super) fn of_plan(planned: &Planned) -> Value {
     document
 }
 
-/// The fields that a restricted repair does not have.
+/// The fields that `--cut` does not have.
 fn of_full_plan(planned: &Planned) -> Value {
     let plan = planned.plan();
     let mut restored: Vec<&str> = plan.diagnosis().steps().iter().map(|step| step.file.as_str()).collect();
@@ -106,8 +106,7 @@ fn groups(planned: &Planned) -> Value {
     if let Some(remaining) = planned.remaining() {
         return remaining.json(must_not_rejoin);
     }
-    let only = planned.plan().diagnosis().request().only;
-    if planned.plan().groups().is_none() && only != Some(Only::DropGroups) {
+    if planned.plan().groups().is_none() {
         return Value::Null;
     }
     let stays = |group: &GroupOutline| {

@@ -18,14 +18,14 @@ use seawall::Verdict;
 pub(crate) use self::args::Args;
 use self::log_and_undo_dirs::{open_both, undo_dir};
 use self::outcome::{Condition, Outcome};
+use self::planned::Planned;
 pub(crate) use self::planned::{Cost, cost};
-use self::planned::{Planned, opens};
 use self::undo::{undo, with_undo_hint};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{Format, say};
-use crate::space_usage::Kind;
-use crate::verify::{Problem, verify_disk};
+use crate::space_usage::{Kind, can_read_groups};
+use crate::verify::verify_disk;
 
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     if args.give_up_standby {
@@ -47,35 +47,46 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let outcome = if applies {
         let undo_dir = undo_dir(args)?;
         let done = with_undo_hint(args, || planned.apply(consent, undo_dir.as_ref()))?;
-        Outcome { done: Some(done), condition: condition(args, planned.kind(), format)? }
+        Outcome { done: Some(done), condition: condition(args, format)? }
     } else {
-        let condition = if planned.is_intact() { Condition::Verifies } else { Condition::Unchanged };
-        Outcome { done: None, condition }
+        Outcome { done: None, condition: condition_as_found(&planned)? }
     };
     match &mut document {
         Some(document) => say!("{:#}", document::with_outcome(document, &outcome)),
         None => plan_text::print_outcome(args, &planned, &outcome),
     }
-    if args.yes && outcome.condition == Condition::Verifies {
+    if args.yes && matches!(outcome.condition, Condition::Verifies | Condition::Unchecked) {
         crate::output::flush();
         log_and_undo_dirs::finish_losses(planned.unfinished_losses());
     }
-    Ok(match outcome.condition {
-        Condition::Verifies => Health::Good,
-        Condition::Opens if args.only().is_some() => Health::Good,
-        Condition::Opens | Condition::Closed | Condition::Unchanged => Health::Damaged,
-    })
+    match outcome.condition {
+        Condition::Verifies => Ok(Health::Good),
+        Condition::StillCorrupt | Condition::Unchanged => Ok(Health::Damaged),
+        Condition::Unchecked => {
+            crate::output::flush();
+            Err(Failure::Undone(
+                "the groups were not checked, because this tool lacks their codec. Open the log, or call the \
+                 library's `verify_on`, in a program that has it"
+                    .to_owned(),
+            ))
+        }
+    }
+}
+
+fn condition_as_found(planned: &Planned) -> Result<Condition, Failure> {
+    if !planned.is_intact() {
+        return Ok(Condition::Unchanged);
+    }
+    let is_checked = planned.kind() == Kind::Records || can_read_groups(&planned.plan().diagnosis().view()?);
+    Ok(if is_checked { Condition::Verifies } else { Condition::Unchecked })
 }
 
 /// Verifies the repaired log, as `seawall verify` would.
-fn condition(args: &Args, kind: Kind, format: Format) -> Result<Condition, Failure> {
-    let disk = log_and_undo_dirs::open(&args.dir)?;
-    let found = verify_disk(&disk, format)?;
-    if found.verdict != Verdict::Damaged {
-        return Ok(Condition::Verifies);
-    }
-    let mut of_groups = found.groups.iter().flat_map(|groups| &groups.problems);
-    let is_refused =
-        of_groups.any(|problem| matches!(problem, Problem::Incomplete { .. } | Problem::Other(_)));
-    Ok(if opens(&disk, kind, is_refused) { Condition::Opens } else { Condition::Closed })
+fn condition(args: &Args, format: Format) -> Result<Condition, Failure> {
+    let found = verify_disk(&log_and_undo_dirs::open(&args.dir)?, format)?;
+    Ok(match found.verdict {
+        Verdict::Damaged => Condition::StillCorrupt,
+        Verdict::Whole | Verdict::Cuts if found.is_complete() => Condition::Verifies,
+        Verdict::Whole | Verdict::Cuts => Condition::Unchecked,
+    })
 }

@@ -6,9 +6,9 @@ use seawall::repair::Repaired;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     Verifies,
-    /// It opens, but something in it is corrupt.
-    Opens,
-    Closed,
+    /// No corruption is found, but the groups cannot be read without the application's codec.
+    Unchecked,
+    StillCorrupt,
     /// It is corrupt, and the command has changed nothing.
     Unchanged,
 }

@@ -6,9 +6,7 @@ use indicatif::HumanBytes;
 use seawall::error::{CorruptionReason, quoted};
 use seawall::groups::KeyScope;
 use seawall::groups::repair::{Consent, GroupSteps, SourceLimit};
-use seawall::repair::{
-    FileAction, FileStep, Loss, NewSuperblock, Only, Plan, Repaired, Salvage, SpaceNeeded,
-};
+use seawall::repair::{FileAction, FileStep, Loss, NewSuperblock, Plan, Repaired, Salvage, SpaceNeeded};
 use seawall::{Lsn, SegmentId, StreamRange};
 
 use super::args::Args;
@@ -42,11 +40,8 @@ pub(super) fn print(args: &Args, planned: &Planned, applied: Option<Consent>) {
     for line in problems {
         say!("{}", style::wrong(&line));
     }
-    if planned.is_intact() && plan.torn().is_empty() {
-        say!("the log is intact: there is nothing to repair");
-    }
-    if args.only().is_some() {
-        return print_restricted(args, planned);
+    if args.cut {
+        return print_cut(args, planned);
     }
     section("Sources that are not used in full:", &source_limits(planned));
     if plan.has_loss() {
@@ -321,12 +316,8 @@ fn truncation(plan: &Plan, loss: &Loss) -> Vec<String> {
 }
 
 fn print_next_step(planned: &Planned) {
-    let affected: Vec<u64> = match planned.plan().diagnosis().request().only {
-        Some(_) => planned.groups().filter(|group| group.kept.is_none()).map(|group| group.group).collect(),
-        None => {
-            planned.groups().filter(|group| group.loses_acknowledged()).map(|group| group.group).collect()
-        }
-    };
+    let affected: Vec<u64> =
+        planned.groups().filter(|group| group.loses_acknowledged()).map(|group| group.group).collect();
     let plan = planned.plan();
     if planned.next_step() != NextStep::Start {
         say!("");
@@ -342,19 +333,12 @@ fn print_next_step(planned: &Planned) {
     }
 }
 
-fn print_restricted(args: &Args, planned: &Planned) {
+fn print_cut(args: &Args, planned: &Planned) {
     let plan = planned.plan();
     if plan.has_loss() && planned.kind() != Kind::Records {
         say!("`{}` shows a repair that may lose less", repair_command(&args.dir));
     }
-    let mut lines: Vec<String> = plan.diagnosis().steps().iter().map(file_step).collect();
-    if let Some(new) = planned.superblock() {
-        lines.extend(superblock(planned, new));
-        lines.extend(discarded_start(planned));
-        let left = plan.diagnosis().problems_left().iter();
-        lines
-            .extend(left.map(|problem| style::wrong(&format!("also corrupt: {}", problem.without_advice()))));
-    }
+    let mut lines = Vec::new();
     if let Some(cut) = planned.cut() {
         if cut.loss().is_some() && cut.opens_as_it_is() {
             let warning = "this log opens as it is, and only reads of the corrupt part fail: --cut discards more than that";
@@ -362,14 +346,6 @@ fn print_restricted(args: &Args, planned: &Planned) {
         }
         lines.extend(cut.footers_to_rebuild().iter().map(|name| format!("footer to be rewritten: {name}")));
         lines.extend(cut.loss().into_iter().flat_map(|loss| truncation(cut, loss)));
-    }
-    let (dropped, kept): (Vec<_>, Vec<_>) = planned.groups().partition(|group| group.kept.is_none());
-    lines.extend(summarized(
-        dropped.iter().flat_map(|group| group_text::loss(group)),
-        "lines about dropped groups",
-    ));
-    if !dropped.is_empty() {
-        lines.push(format!("{} groups stay, with everything they have", kept.len()));
     }
     lines.extend(space(planned).into_iter().map(|space| format!("free space needed: {space}")));
     lines.iter().for_each(|line| say!("{line}"));
@@ -382,52 +358,43 @@ fn print_restricted(args: &Args, planned: &Planned) {
 /// The last lines: what was done, and what is left to do.
 pub(super) fn print_outcome(args: &Args, planned: &Planned, outcome: &Outcome) {
     let plan = planned.plan();
-    if args.only().is_none() && !(planned.is_intact() && plan.torn().is_empty()) {
+    if !args.cut && !(planned.is_intact() && plan.torn().is_empty()) {
         say!("");
     }
     if let Some(done) = &outcome.done {
         print_undo(args, done);
     }
     let again = repair_command(&args.dir);
-    match (outcome.condition, args.only()) {
-        (Condition::Verifies, _) if outcome.done.is_none() && !plan.torn().is_empty() => {
+    match outcome.condition {
+        Condition::Verifies if outcome.done.is_some() => say!("the log opens and verifies"),
+        Condition::Verifies if plan.torn().is_empty() => {
+            say!("the log is intact: there is nothing to repair")
+        }
+        Condition::Verifies => {
             say!(
                 "the log is not corrupt, and nothing was changed; add --yes to apply, or leave it to the next open"
             )
         }
-        (Condition::Verifies, _) if outcome.done.is_none() => {}
-        (Condition::Verifies, None) => say!("the log opens and verifies"),
-        (Condition::Verifies, Some(_)) => {}
-        (Condition::Opens, Some(_)) => say!(
-            "the corruption remains, and `verify` reports it, until a purge or `repair` without a mode frees it"
-        ),
-        (Condition::Closed, Some(_)) => {
-            say!("{}", style::wrong(&format!("the log still does not open: run `{again}`")))
-        }
-        (Condition::Opens | Condition::Closed, None) if plan.has_loss() && !args.accept_loss => {
+        Condition::Unchecked => say!("all checksums match"),
+        Condition::StillCorrupt if plan.has_loss() && !args.accept_loss => {
             say!("the log is still corrupt; add --accept-loss to apply the other steps");
         }
-        (Condition::Opens | Condition::Closed, None) => say!("the log is still corrupt: run `{again}` again"),
-        (Condition::Unchanged, None) if plan.has_loss() && plan.has_steps(Consent::Lossless) => {
+        Condition::StillCorrupt => say!("the log is still corrupt: run `{again}`"),
+        Condition::Unchanged if plan.has_loss() && plan.has_steps(Consent::Lossless) => {
             say!(
                 "nothing was changed; add --yes to apply the steps that lose nothing, or --yes --accept-loss to apply all"
             );
         }
-        (Condition::Unchanged, None) if plan.has_loss() => {
+        Condition::Unchanged if plan.has_loss() => {
             say!("nothing was changed; add --yes --accept-loss to apply")
         }
-        (Condition::Unchanged, _) if plan.has_steps(Consent::Loss) => {
+        Condition::Unchanged if plan.has_steps(Consent::Loss) => {
             say!("nothing was changed; add --yes to apply")
         }
-        (Condition::Unchanged, Some(Only::DropGroups)) if planned.refusals().next().is_none() => {
-            say!(
-                "no group needs the corrupt data: none is dropped, and nothing was changed. `{again}` frees it"
-            );
+        Condition::Unchanged if args.cut => {
+            say!("--cut repairs none of it, and nothing was changed: run `{again}`")
         }
-        (Condition::Unchanged, Some(_)) => {
-            say!("this option repairs none of it, and nothing was changed: run `{again}`")
-        }
-        (Condition::Unchanged, None) => {
+        Condition::Unchanged => {
             say!("no step repairs this, and nothing was changed: restore a backup, or replace the member")
         }
     }

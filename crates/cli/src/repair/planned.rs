@@ -25,7 +25,7 @@ pub(super) struct Planned {
     later_start: Option<Lsn>,
     /// The log's end after the repair.
     end_lsn: Lsn,
-    /// For a restricted repair that does not look at the groups itself.
+    /// For `--cut`, which does not look at the groups itself.
     remaining: Option<RemainingGroups>,
     next_step: NextStep,
     /// The undo directories of the repairs that were interrupted while a replica lost data.
@@ -65,14 +65,14 @@ fn with_codec_advice(e: seawall::groups::Error) -> Failure {
     match Failure::from(e) {
         Failure::Undone(why) if lacks_codec => Failure::Undone(format!(
             "{why}. To copy or drop single groups, call `CopyPlan` or `DropPlan` from a program that has the codec. \
-             The modes --rebuild-superblock, --rebuild-footers and --cut need no codec"
+             A truncation with --cut needs no codec"
         )),
         failure => failure,
     }
 }
 
 /// Whether an open would accept the log, given whether it would refuse one of its groups.
-pub(super) fn opens(disk: &Arc<dyn Disk>, kind: Kind, is_refused: bool) -> bool {
+fn opens(disk: &Arc<dyn Disk>, kind: Kind, is_refused: bool) -> bool {
     // Only a log with groups opens with a corrupt payload in a segment without a footer.
     let is_accepted = |damage: &Corruption| {
         kind != Kind::Records
@@ -86,7 +86,7 @@ impl Planned {
         let request = Request {
             options: open_log_view::options(),
             sources: args.from.iter().map(|dir| open(dir)).collect::<Result<_, _>>()?,
-            only: args.only(),
+            only: args.cut.then_some(Only::Cut),
             owner: args.owner,
             oldest: args.oldest.map(SegmentId::new),
         };
@@ -119,10 +119,7 @@ impl Planned {
         // Without the keys, no plan could show what it costs, or that a cheaper repair exists.
         log.check_keys()?;
         let kind = kind(dir, &log, &diagnosis.request().sources)?;
-        let only = diagnosis.request().only;
-        if kind == Kind::Records && only == Some(Only::DropGroups) {
-            return Err(Failure::Undone(format!("{} holds no groups", dir.display())));
-        }
+        let is_cut = diagnosis.request().only == Some(Only::Cut);
         for source in &diagnosis.request().sources {
             if LogView::open_damaged_on(source)?.uuid() != log.uuid() && kind == Kind::Records {
                 return Err(Failure::Undone(format!(
@@ -140,7 +137,6 @@ impl Planned {
         };
         let is_refused =
             plan.group_problems().iter().any(|problem| matches!(problem, GroupProblem::Refused(_)));
-        let is_blind = only.is_some_and(|only| only != Only::DropGroups);
         let unfinished_losses = unfinished_losses(dir, undo_dir);
         Ok(Planned {
             kind,
@@ -149,10 +145,10 @@ impl Planned {
             superblock: plan.diagnosis().new_superblock()?,
             later_start: plan.discarded_start()?.map(|discarded| discarded.end),
             end_lsn: after.end_lsn(),
-            remaining: if is_blind { RemainingGroups::of(dir, &after, plan.has_loss()) } else { None },
+            remaining: if is_cut { RemainingGroups::of(dir, &after, plan.has_loss()) } else { None },
             next_step: NextStep::of(dir, &plan, &unfinished_losses),
             unfinished_losses,
-            opened_before: match cut.filter(|_| only.is_some()) {
+            opened_before: match cut.filter(|_| is_cut) {
                 Some(cut) => cut.opens_as_it_is(),
                 None => opens(&open(dir)?, kind, is_refused),
             },
@@ -254,8 +250,11 @@ pub(crate) struct Cost {
 pub(crate) fn cost(dir: &Path) -> Option<Cost> {
     let request =
         Request { options: open_log_view::options(), only: Some(Only::DropGroups), ..Request::default() };
-    let planned = Planned::from_diagnosis(dir, None, Diagnosis::of(&open(dir).ok()?, request).ok()?).ok()?;
-    Some(Cost {
-        groups: planned.groups().filter(|group| group.kept.is_none()).map(|group| group.group).collect(),
-    })
+    let diagnosis = Diagnosis::of(&open(dir).ok()?, request).ok()?;
+    let log = diagnosis.view().ok()?;
+    log.check_keys().ok()?;
+    let rules = rules(space_usage::kind(dir, &log), &log).ok()??;
+    let plan = RepairPlan::of(diagnosis, Some(rules)).ok()?;
+    let dropped = plan.groups()?.groups().filter(|group| group.kept.is_none());
+    Some(Cost { groups: dropped.map(|group| group.group).collect() })
 }

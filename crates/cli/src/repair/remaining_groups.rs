@@ -1,4 +1,4 @@
-//! Reports what becomes of the groups in a repair that is restricted to a step on the whole log.
+//! Reports what becomes of the groups after `--cut`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -103,11 +103,11 @@ fn inspection_without_the_key_or_codec_says_what_it_did_not_check() {
     fill(&open(1, Options::new().codec(xor(7)), &site.path("encoded")));
     for (dir, reason) in [("log-1", "no key was given"), ("encoded", "codec 300")] {
         for command in INSPECTIONS {
-            let said = site.run(0, &format!("{command} {dir}"));
+            let said = site.run(if command == "verify" { 2 } else { 0 }, &format!("{command} {dir}"));
             assert!(said.contains("not checked") && said.contains(reason), "{command} {dir}: {said}");
         }
         assert!(std::fs::read_to_string(site.path("seawall-report.html")).unwrap().contains(reason));
-        site.says(0, &format!("verify {dir}"), "1 groups, 1 snapshots verify");
+        site.says(2, &format!("verify {dir}"), "1 groups, 1 snapshots verify");
         damage_an_entry(&site.path(dir), 0);
         for command in INSPECTIONS {
             site.run(1, &format!("{command} {dir}"));
@@ -121,14 +121,20 @@ fn verify_never_calls_a_log_intact_that_it_could_not_check() {
     let site = Site::with_nodes(&[1]);
     fill(&open(1, Options::new().codec(xor(7)), &site.path("encoded")));
     for dir in ["log-1", "encoded"] {
-        assert!(!site.run(0, &format!("verify {dir}")).contains("is intact"));
-        site.says(0, &format!("verify {dir} --json"), "\"complete\": false");
-        site.says(2, &format!("verify {dir} --complete"), "the check is incomplete");
-        site.says(2, &format!("verify {dir} --complete --json"), "\"ok\": false");
+        for command in ["verify", "repair"] {
+            assert!(!site.run(2, &format!("{command} {dir}")).contains("is intact"));
+        }
+        site.says(2, &format!("verify {dir} --json"), "\"complete\": false");
+        site.says(2, &format!("verify {dir}"), "the check is incomplete");
+        site.says(2, &format!("verify {dir} --json"), "\"ok\": false");
         site.run(0, &format!("report {dir}"));
         assert!(!std::fs::read_to_string(site.path("seawall-report.html")).unwrap().contains("is intact"));
     }
     site.says(0, "verify log-1 --complete --key-file keys-1", "the log is intact");
+
+    std::fs::remove_file(site.path("encoded/superblock")).unwrap();
+    site.says(2, "repair encoded --owner 1 --yes", "the groups were not checked");
+    assert!(site.path("encoded/superblock").exists());
 }
 
 #[test]
@@ -157,8 +163,8 @@ fn verify_finds_a_missing_snapshot_without_the_key_or_codec() {
     (1..=8).for_each(append);
     purged.close().unwrap();
 
-    for dir in ["log-1", "encoded", "purged"] {
-        site.run(0, &format!("verify {dir}"));
+    for (dir, status) in [("log-1", 2), ("encoded", 2), ("purged", 2)] {
+        site.run(status, &format!("verify {dir}"));
         for snapshot in site.path(dir).join("snapshots").read_dir().unwrap() {
             std::fs::remove_file(snapshot.unwrap().path()).unwrap();
         }
@@ -274,11 +280,11 @@ fn a_key_is_removed_only_when_nothing_needs_it() {
     assert_eq!(std::fs::read(site.path("keys-1")).unwrap(), before);
 
     site.says(0, &format!("{remove} --log log-1"), "Checked: log-1");
-    site.run(0, "verify log-1 --complete --key-file keys-1");
+    site.run(0, "verify log-1 --key-file keys-1");
     site.says(2, "verify backup --key-file keys-1", &old);
     std::fs::write(site.path("saved-keys"), before).unwrap();
     site.says(0, "key import keys-1 saved-keys", &format!("wrote key {old}"));
-    site.run(0, "verify backup --complete --key-file keys-1");
+    site.run(0, "verify backup --key-file keys-1");
     assert_eq!(site.key_id(1), new);
 }
 
@@ -294,7 +300,7 @@ fn a_bare_key_is_imported_as_its_error_advises() {
         std::fs::write(site.path("bare"), bare).unwrap();
         site.says(2, "verify log-1 --key-file bare", "`seawall key import NEW_FILE THIS_FILE`");
         site.says(0, "key import keys-1 bare", &id(0xff));
-        site.run(0, "verify log-1 --complete --key-file keys-1");
+        site.run(0, "verify log-1 --key-file keys-1");
         std::fs::remove_file(site.path("keys-1")).unwrap();
     }
     site.run(0, "key import keys-1 bare");
@@ -312,7 +318,7 @@ fn repair_changes_nothing_without_the_key_and_copies_from_a_peer_with_another() 
     let site = Site::with_nodes(&[1, 2]);
     damage_an_entry(&site.path("log-1"), 0);
     let before = files_in(site.0.path());
-    for how in ["--cut", "--drop-groups", "--from log-2"] {
+    for how in ["--cut", "--accept-loss", "--from log-2"] {
         site.says(2, &format!("repair log-1 {how} --yes"), "--key-file");
         site.says(2, &format!("repair log-1 {how} --yes --key-file keys-2"), &site.key_id(1));
     }
@@ -324,8 +330,8 @@ fn repair_changes_nothing_without_the_key_and_copies_from_a_peer_with_another() 
     assert_eq!(site.needed("log-1"), site.key_id(1));
     site.assert_no_plain_text();
     site.run(0, "repair log-1 --undo --yes");
-    site.run(0, "repair log-1 --drop-groups --yes --key-file keys-1");
-    assert_eq!(site.open(1, "log-1").groups(), [0; 0]);
+    site.run(0, "repair log-1 --yes --accept-loss --key-file keys-1");
+    site.assert_no_plain_text();
 }
 
 #[test]
@@ -419,10 +425,11 @@ fn a_log_without_encrypted_records_is_refused_before_anything_is_written() {
         damage_an_entry(&site.path(dir), 0);
         let damaged = files_in(site.0.path());
         assert!(damaged.keys().eq(before.keys()));
-        site.says(2, &format!("repair {dir} --drop-groups --yes"), reason);
+        site.says(2, &format!("repair {dir} --yes --accept-loss"), reason);
         assert!(files_in(site.0.path()) == damaged);
     }
     site.says(2, "repair log --cut --yes", "--key-file");
+    site.run(0, "repair encoded --cut --yes --accept-loss");
     site.says(0, "key needed log", "opens only with a key");
 }
 

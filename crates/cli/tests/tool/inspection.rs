@@ -485,7 +485,7 @@ fn shells_complete_the_commands_and_the_manual_has_a_page_for_each() {
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         let output = seawall(&["completions", shell]);
         assert_eq!(output.status.code(), Some(0), "{shell}");
-        assert!(text(&output).contains("drop-groups"), "{shell}");
+        assert!(text(&output).contains("accept-loss"), "{shell}");
     }
     let page = text(&seawall(&["man"]));
     assert!(
@@ -495,7 +495,7 @@ fn shells_complete_the_commands_and_the_manual_has_a_page_for_each() {
     let pages = tempfile::tempdir().unwrap();
     assert_eq!(seawall(&["man", "--into", pages.path().to_str().unwrap()]).status.code(), Some(0));
     let repair = std::fs::read_to_string(pages.path().join("seawall-repair.1")).unwrap();
-    assert!(repair.contains("rebuild\\-footers"), "{repair}");
+    assert!(repair.contains("accept\\-loss"), "{repair}");
 }
 
 /// A log whose last batch is corrupt and not known to have been durable, so that an open truncates

@@ -251,52 +251,34 @@ fn of_raft_groups() -> Vec<(&'static str, Value)> {
 fn repairing_a_log() {
     let repair = |dir: &TempDir, args: &[&str]| documents(&[&["repair", at(dir)], args].concat());
     let mut found = Vec::new();
-    for (damage, choice) in [
-        (|dir| damage_an_entry(dir, 1), &["--drop-groups"][..]),
-        (|dir| damage_an_entry(dir, 1), &["--cut"]),
-        (|dir| edit(&segments(dir)[2], Vec::clear), &["--cut"]),
-        (
-            |dir| std::fs::remove_file(dir.join("superblock")).unwrap(),
-            &["--rebuild-superblock", "--owner", "3"],
-        ),
-    ] as [(fn(&Path), &[&str]); 4]
-    {
+    let damages: [fn(&Path); 2] = [|dir| damage_an_entry(dir, 1), |dir| edit(&segments(dir)[2], Vec::clear)];
+    for damage in damages {
         let dir = TempDir::new().unwrap();
         raft_log(dir.path()).close().unwrap();
         damage(dir.path());
-        found.extend(repair(&dir, choice));
-        found.extend(repair(&dir, &[choice, &["--yes"]].concat()));
-        if choice == ["--cut"] {
-            check("repair --undo", repair(&dir, &["--undo", "--yes"]), [], &[]);
-        }
+        found.extend(repair(&dir, &["--cut"]));
+        found.extend(repair(&dir, &["--cut", "--yes", "--accept-loss"]));
+        check("repair --undo", repair(&dir, &["--undo", "--yes"]), [], &[]);
     }
     let logs = Logs::new();
     found.extend(repair(&logs.plain, &["--cut"]));
-    found.extend(repair(&logs.groups, &["--drop-groups"]));
     let problem = found.iter().find_map(|document| document["problems"].get(0)).unwrap().clone();
     let also = [
-        // A group that is not a Raft group reports `end` instead of `last`.
-        (".dropped[]", json!({ "group": 3, "entries": [], "first": 1, "end": 4 })),
-        (".dropped[].snapshot", json!({ "index": 25, "term": 2, "reason": "the file is missing" })),
         (".footers", json!(["a.seg"])),
         (".groups.incomplete", json!(["group 7 lacks an entry"])),
         (".groups.unread", json!("the records contradict each other")),
         (".stay[].last", Value::Null),
         (".loss.unreadable", json!([problem])),
-        (".superblock.before", json!(2)),
-        (".superblock.newest", Value::Null),
-        (".superblock.owner", Value::Null),
-        (".superblock.problems_left", json!([problem])),
         (
             ".groups",
             json!({ "must_not_rejoin": true, "incomplete": [], "unread": null, "stay": [], "is_mixed_state": true }),
         ),
         (".groups.changed_keys", json!(["group 7: key \"peer/2\" is lost"])),
     ];
-    check("repair", found, also.into_iter().chain(of_damage()), &[]);
+    check("repair", found, also.into_iter().chain(of_damage()), &[".dropped", ".superblock"]);
 }
 
-/// The document of a repair without a restriction, with or without `--from`.
+/// The document of a repair without `--cut`, with or without `--from`.
 #[test]
 fn repairing_from_another_member() {
     let [ours, other] = crate::repair_from::corrupt_members();

@@ -80,15 +80,12 @@ fn only_the_affected_group_is_dropped() {
     let verified = seawall(&["verify", at]);
     assert_eq!(verified.status.code(), Some(1));
     assert!(text(&verified).contains("stream 1 ["), "{}", text(&verified));
-    let dropped = text(&seawall(&["repair", at, "--drop-groups", "--yes"]));
-    assert!(dropped.contains("group 1 is dropped") && dropped.contains("2 groups stay"), "{dropped}");
-    assert!(dropped.contains("must not vote"), "{dropped}");
-    // The corruption remains until a purge frees its segment, so the status is 1.
+    let repaired = seawall(&["repair", at, "--yes", "--accept-loss"]);
+    let said = text(&repaired);
+    assert!(repaired.status.success() && said.contains("must not vote in group 1,"), "{said}");
     let left: serde_json::Value = serde_json::from_slice(&seawall(&["groups", at, "--json"]).stdout).unwrap();
-    let ids: Vec<u64> =
-        left["groups"].as_array().unwrap().iter().map(|g| g["group"].as_u64().unwrap()).collect();
-    assert_eq!(ids, [2, 3]);
-    assert_eq!(left["groups"][0]["end"], 5);
+    let untouched = left["groups"].as_array().unwrap().iter().find(|group| group["group"] == 2).unwrap();
+    assert_eq!(untouched["end"], 5);
 }
 
 #[test]

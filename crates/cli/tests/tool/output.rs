@@ -22,7 +22,7 @@ const COMMANDS: &[&str] = &[
     "report LOG --html PLACE/log.html",
     "purge LOG",
     "repair LOG --cut",
-    "repair LOG --drop-groups",
+    "repair LOG",
     "recover LOG --group 7",
     "archive status ARCHIVE",
     "archive list ARCHIVE",

@@ -74,10 +74,10 @@ fn the_printed_undo_command_restores_the_files() {
     for name in NAMES {
         let above = Above::new(name, |log| damage_an_entry(log, 1));
         let before = contents(&above.log());
-        let done = above.seawall(&["repair", "--drop-groups", "--yes", "--undo-dir=-copies"]);
+        let done = above.seawall(&["repair", "--accept-loss", "--yes", "--undo-dir=-copies"]);
         assert_eq!(done.status.code(), Some(0), "{}", text(&done));
         let said = text(&done);
-        let said = said.split_once("the corruption remains").unwrap().0;
+        let said = said.split_once("the log opens and verifies").unwrap().0;
         let undone = above.paste(last_command(said));
         assert_eq!(undone.status.code(), Some(0), "{said}\n{}", text(&undone));
         let mut after = contents(&above.log());
@@ -92,7 +92,7 @@ fn the_repair_command_in_an_error_works() {
     for name in NAMES {
         let above =
             Above::new(name, |log| edit(segments(log).last().unwrap(), |bytes| bytes[8192 + 60] ^= 4));
-        for args in [&["verify"][..], &["repair", "--drop-groups"]] {
+        for args in [&["verify"][..], &["dump"]] {
             let said = text(&above.seawall(args));
             let shown = above.paste(last_command(&said));
             assert_eq!(shown.status.code(), Some(1), "{said}\n{}", text(&shown));

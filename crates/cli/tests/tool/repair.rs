@@ -64,30 +64,27 @@ fn a_plain_log_is_truncated_appended_to_and_restored() {
     corrupt_record(dir.path(), lsns[6]);
     let before = contents(dir.path());
     options().open(dir.path()).unwrap_err();
-    for args in [vec![], vec!["--dry-run"]] {
+    for args in [vec![], vec!["--dry-run"], vec!["--yes"]] {
         let output = seawall(&[&["repair", at.as_str(), "--cut"][..], &args].concat());
         assert_eq!(output.status.code(), Some(1));
         for word in [
             "a payload does not match",
             "with 4 records (8000 bytes)",
-            "nothing was changed; add --yes \
-                                                                         to apply",
+            "nothing was changed; add --yes --accept-loss to apply",
         ] {
             assert!(text(&output).contains(word), "{word}: {}", text(&output));
         }
         assert!(!text(&output).contains("RAFT"));
         assert!(contents(dir.path()) == before);
     }
-    // At most one restriction may be given.
     for args in [
-        vec!["repair", &at, "--cut", "--accept-loss"],
         vec!["repair", &at, "--cut", "--undo"],
-        vec!["repair", &at, "--cut", "--drop-groups"],
+        vec!["repair", &at, "--cut", "--owner", "3"],
         vec!["repair", &at, "--cut", "--yes", "--dry-run"],
     ] {
         assert_eq!(seawall(&args).status.code(), Some(2), "{args:?}");
     }
-    let output = seawall(&["repair", &at, "--cut", "--yes", "--json"]);
+    let output = seawall(&["repair", &at, "--cut", "--yes", "--accept-loss", "--json"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&document["done"], &document["loss"]["records"]), (&true.into(), &4.into()));
@@ -191,7 +188,7 @@ fn truncate_and_undo(wal: Options) {
         assert!(text(&output).to_uppercase().contains(&word.to_uppercase()), "{word}: {}", text(&output));
     }
     assert!(contents(dir.path()) == before);
-    assert_eq!(seawall(&["repair", &at, "--cut", "--yes"]).status.code(), Some(0));
+    assert_eq!(seawall(&["repair", &at, "--cut", "--yes", "--accept-loss"]).status.code(), Some(0));
     let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir.path()).unwrap();
     let last = |group| raft::Storage::last_index(&log.group(group).unwrap()).unwrap();
     assert_eq!((last(7), last(8)), (19, 19));
@@ -233,9 +230,9 @@ fn a_group_left_incomplete_by_a_truncation_is_named() {
     let output = seawall(&["repair", &at, "--cut", "--json"]);
     let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let incomplete = document["groups"]["incomplete"].as_array().unwrap();
-    let done = seawall(&["repair", &at, "--cut", "--yes"]);
+    let done = seawall(&["repair", &at, "--cut", "--yes", "--accept-loss"]);
     assert!(incomplete.iter().any(|i| i.as_str().unwrap().starts_with("group 8 ")), "{document}");
-    let again = seawall(&["repair", &at, "--cut", "--yes"]);
+    let again = seawall(&["repair", &at, "--cut", "--yes", "--accept-loss"]);
     for output in [done, again] {
         let said = text(&output);
         assert!(output.status.code() == Some(1) && !said.contains("intact"), "{said}");
@@ -304,17 +301,17 @@ fn all_of(log: &RaftLog, group: u64) -> (Vec<Entry>, seawall::raft::Recovered, O
 }
 
 #[test]
-fn single_groups_are_dropped_and_restored() {
-    drop_and_undo(options());
+fn only_the_affected_group_loses_entries() {
+    lose_entries_and_undo(options());
 }
 
 #[cfg(feature = "lz4")]
 #[test]
-fn compressed_groups_are_dropped_and_restored() {
-    drop_and_undo(options().codec(std::sync::Arc::new(seawall::Lz4)));
+fn only_the_affected_group_of_a_compressed_log_loses_entries() {
+    lose_entries_and_undo(options().codec(std::sync::Arc::new(seawall::Lz4)));
 }
 
-fn drop_and_undo(wal: Options) {
+fn lose_entries_and_undo(wal: Options) {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     let log = three_groups(dir.path(), wal.clone());
@@ -325,47 +322,19 @@ fn drop_and_undo(wal: Options) {
     // No group needs the entries that group 8 has compacted.
     corrupt_record(dir.path(), entry_at(dir.path(), 8, 21));
     let before = contents(dir.path());
-    for args in [vec![], vec!["--dry-run"]] {
-        let output = seawall(&[&["repair", at.as_str(), "--drop-groups"][..], &args].concat());
-        assert_eq!(output.status.code(), Some(1), "{}", text(&output));
-        for word in [
-            "corrupt: ",
-            "group 7 is dropped: it needs entries 20 to 20 (term 1), which cannot be read",
-            "everything else it has is dropped as well: entries 1 to 200, commit 200, term 3",
-            "2 groups stay, with everything they have",
-            "must not vote",
-            "nothing was changed; add --yes to apply",
-        ] {
-            assert!(text(&output).contains(word), "{word}: {}", text(&output));
-        }
-        assert!(contents(dir.path()) == before);
+    let output = seawall(&["repair", &at, "--yes"]);
+    assert_eq!(output.status.code(), Some(1), "{}", text(&output));
+    for word in ["corrupt: ", "group 7", "must not vote", "add --yes --accept-loss to apply"] {
+        assert!(text(&output).contains(word), "{word}: {}", text(&output));
     }
-    let output = seawall(&["repair", &at, "--drop-groups", "--yes", "--json"]);
+    assert!(contents(dir.path()) == before);
+    let output = seawall(&["repair", &at, "--yes", "--accept-loss", "--json"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&document["done"], &document["opens_as_it_is"]), (&true.into(), &true.into()));
-    let expected = serde_json::json!([{
-        "group": 7, "entries": [{ "first": 20, "last": 20, "term": 1 }], "snapshot": null,
-        "first": 1, "last": 200, "commit": 200, "term": 3, "vote": 3
-    }]);
-    assert_eq!(document["dropped"], expected);
-    let raft = serde_json::json!({
-        "must_not_rejoin": true, "incomplete": [], "unread": null,
-        "stay": [{ "group": 8, "last": 200 }, { "group": 9, "last": 200 }]
-    });
-    assert_eq!(document["groups"], raft);
-    // The JSON has the same fields as for --cut.
-    let cut = seawall(&["repair", &at, "--cut", "--json"]);
-    let cut: serde_json::Value = serde_json::from_slice(&cut.stdout).unwrap();
-    let fields = |d: &serde_json::Value| d.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
-    assert_eq!(fields(&document), fields(&cut));
-    // The corruption remains until a purge frees its segment.
-    assert_eq!(seawall(&["verify", &at]).status.code(), Some(1));
-    let again = seawall(&["repair", &at, "--drop-groups", "--yes"]);
-    assert_eq!(again.status.code(), Some(1));
-    assert!(text(&again).contains("no group needs the corrupt data"), "{}", text(&again));
+    assert_eq!(document["groups"]["must_not_rejoin"], true);
+    assert_eq!(seawall(&["verify", &at]).status.code(), Some(0));
     let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir.path()).unwrap();
-    assert_eq!(log.groups(), [8, 9]);
     assert!([8, 9].map(|group| all_of(&log, group)) == kept);
     log.close().unwrap();
     drop(log);
@@ -387,7 +356,7 @@ fn a_group_without_its_snapshot_can_be_dropped() {
     assert!(log.group(8).unwrap().snapshot_data().is_err());
     log.close().unwrap();
     drop(log);
-    let output = seawall(&["repair", &at, "--drop-groups", "--yes"]);
+    let output = seawall(&["repair", &at, "--yes", "--accept-loss"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     for word in
         ["group 8 is dropped: it needs its snapshot at index 150 (term 2), which cannot be read", "done; "]
@@ -398,25 +367,8 @@ fn a_group_without_its_snapshot_can_be_dropped() {
     assert_eq!(log.groups(), [7, 9]);
 }
 
-#[test]
-fn corruption_that_cannot_be_attributed_to_groups_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    let at = dir.path().to_str().unwrap().to_owned();
-    three_groups(dir.path(), options()).close().unwrap();
-    corrupt_record(dir.path(), entry_at(dir.path(), 9, 200));
-    let before = contents(dir.path());
-    let output = seawall(&["repair", &at, "--drop-groups", "--yes"]);
-    assert_eq!(output.status.code(), Some(2), "{}", text(&output));
-    for word in ["as the newest segment", &format!("`seawall repair {at}`")] {
-        assert!(text(&output).contains(word), "{word}: {}", text(&output));
-    }
-    assert!(contents(dir.path()) == before);
-    let help = seawall(&["repair", "--help"]);
-    assert!(text(&help).contains("--drop-groups"), "{}", text(&help));
-}
-
-/// All commands reject a Raft log without its superblock with the same message.
-/// --rebuild-superblock repairs it, and can be undone.
+/// All commands reject a Raft log without its superblock with the same message. The repair rebuilds
+/// it, and can be undone.
 #[test]
 fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     let dir = tempfile::tempdir().unwrap();
@@ -450,7 +402,7 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
             assert!(text(&output).contains(part), "{args:?}: {}", text(&output));
         }
     }
-    let output = seawall(&["repair", &at, "--rebuild-superblock", "--dry-run"]);
+    let output = seawall(&["repair", &at, "--dry-run"]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
     for word in ["a new superblock", "no owner: ", "nothing was changed"] {
         assert!(text(&output).contains(word), "{word}: {}", text(&output));
@@ -460,7 +412,7 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
         files
     };
     assert!(contents(dir.path()) == before);
-    let output = seawall(&["repair", &at, "--rebuild-superblock", "--owner", "3", "--yes", "--json"]);
+    let output = seawall(&["repair", &at, "--owner", "3", "--yes", "--json"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     let done: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&done["superblock"]["owner"], &done["written"]), (&3.into(), &"superblock".into()));
@@ -475,8 +427,6 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     let output = seawall(&["repair", &at, "--undo", "--yes"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     assert!(without_lock(contents(dir.path())) == without_lock(before));
-    // These flags require --rebuild-superblock.
-    assert_eq!(seawall(&["repair", &at, "--cut", "--owner", "3"]).status.code(), Some(2));
 }
 
 /// A dry run writes nothing, not even an empty directory.
@@ -489,7 +439,7 @@ fn a_dry_run_makes_no_directory() {
     log.close().unwrap();
     drop(log);
     std::fs::remove_dir(dir.path().join("snapshots")).unwrap();
-    for args in [vec!["repair", &at, "--drop-groups"], vec!["repair", &at, "--cut"], vec!["verify", &at]] {
+    for args in [vec!["repair", &at], vec!["repair", &at, "--cut"], vec!["verify", &at]] {
         let output = seawall(&args);
         assert_eq!(output.status.code(), Some(0), "{args:?}: {}", text(&output));
     }
@@ -510,10 +460,9 @@ fn plain_groups(dir: &Path) -> seawall::groups::GroupLog {
     log
 }
 
-/// `verify` names the incomplete groups, and `repair` drops them or shows what --cut leaves of
-/// each.
+/// `verify` names the incomplete groups, and `repair` shows what each loses.
 #[test]
-fn groups_of_another_protocol_are_verified_dropped_and_cut() {
+fn groups_of_another_protocol_are_verified_and_repaired() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     plain_groups(dir.path()).close().unwrap();
@@ -524,15 +473,9 @@ fn groups_of_another_protocol_are_verified_dropped_and_cut() {
 
     corrupt_record(dir.path(), entry_at(dir.path(), 2, 5));
     let before = contents(dir.path());
-    let shown = seawall(&["repair", &at, "--drop-groups"]);
+    let shown = seawall(&["repair", &at]);
     assert_eq!(shown.status.code(), Some(1), "{}", text(&shown));
-    for word in [
-        "group 2 is dropped: it needs entries 5 to 5 (term 0), which cannot be read",
-        "all entries from index 0 to below 100, its state",
-        "2 groups stay, with everything they have",
-    ] {
-        assert!(text(&shown).contains(word), "{word}: {}", text(&shown));
-    }
+    assert!(text(&shown).contains("group 2"), "{}", text(&shown));
     assert!(!text(&shown).contains("vote"), "{}", text(&shown));
     let cut = seawall(&["repair", &at, "--cut", "--json"]);
     let cut: serde_json::Value = serde_json::from_slice(&cut.stdout).unwrap();
@@ -540,13 +483,13 @@ fn groups_of_another_protocol_are_verified_dropped_and_cut() {
     assert_eq!(cut["groups"]["stay"][1], serde_json::json!({ "group": 2, "last": 4 }));
     assert!(contents(dir.path()) == before);
 
-    let done = seawall(&["repair", &at, "--drop-groups", "--yes", "--json"]);
+    let done = seawall(&["repair", &at, "--yes", "--accept-loss", "--json"]);
     assert_eq!(done.status.code(), Some(0), "{}", text(&done));
     let done: serde_json::Value = serde_json::from_slice(&done.stdout).unwrap();
-    assert_eq!(done["dropped"][0]["group"], 2);
-    assert_eq!(done["groups"]["stay"][1], serde_json::json!({ "group": 3, "last": 99 }));
+    assert_eq!(done["changed_groups"][0]["group"], 2);
+    assert_eq!(done["groups"]["stay"][2], serde_json::json!({ "group": 3, "last": 99 }));
     let log = seawall::groups::GroupOptions::new().wal(options()).open(dir.path()).unwrap();
-    assert_eq!(log.groups(), [1, 3]);
+    assert_eq!(log.groups(), [1, 2, 3]);
     log.close().unwrap();
     drop(log);
     assert_eq!(seawall(&["repair", &at, "--undo", "--yes"]).status.code(), Some(0));
@@ -566,6 +509,6 @@ fn a_group_of_another_protocol_that_lacks_something_is_named() {
     let verified = seawall(&["verify", &at]);
     assert_eq!(verified.status.code(), Some(1), "{}", text(&verified));
     assert!(text(&verified).contains("refused: group 1 is incomplete"), "{}", text(&verified));
-    let dropped = seawall(&["repair", &at, "--drop-groups"]);
+    let dropped = seawall(&["repair", &at]);
     assert_eq!(dropped.status.code(), Some(1), "{}", text(&dropped));
 }

@@ -89,10 +89,8 @@ fn a_later_start_needs_no_lost_superblock_and_warns_the_member() {
     let files = site.segments();
     std::fs::remove_file(&files[0]).unwrap();
     site.says(2, "repair ours --oldest 99", &["no usable segment 99"]);
-    let plan = "repair ours --rebuild-superblock --oldest 2";
-    site.says(1, plan, &["write a new superblock", "owner 3", "must not vote"]);
-    site.says(1, &format!("{plan} --yes"), &["the log still does not open: run `seawall repair ours`"]);
-    site.run(0, "repair ours --yes --accept-loss");
+    site.says(1, "repair ours --oldest 2 --yes", &["discard the segments before 2", "must not vote"]);
+    site.run(0, "repair ours --oldest 2 --yes --accept-loss");
     site.open().close().unwrap();
 }
 
@@ -154,7 +152,7 @@ fn a_superblock_is_rebuilt_beside_a_standby() {
     log.close().unwrap();
     drop(log);
     std::fs::remove_file(site.path("ours/superblock")).unwrap();
-    site.says(1, "repair ours --rebuild-superblock --standby standby", &["write a new superblock"]);
+    site.says(1, "repair ours --standby standby", &["write a new superblock"]);
     site.run(0, "repair ours --standby standby --owner 3 --yes");
     assert_eq!(options.open(site.path("ours")).unwrap().group(7).unwrap().recovered().last_index, 1);
 }

@@ -69,20 +69,18 @@ fn grants_vote(dir: &TempDir, group: u64) -> bool {
 
 #[test]
 fn a_dropped_group_casts_no_second_vote() {
-    for how in ["--accept-loss", "--drop-groups"] {
-        // A founder's initial members are only itself, and a joining member has none.
-        for members in [&[1, 2, 3][..], &[1], &[]] {
-            let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
-            repair(&dir, &[how]);
-            for _ in 0..2 {
-                let log = open(&dir);
-                log.create_group(GROUP, voters(members)).unwrap();
-                assert!(is_refused(&log, GROUP), "{how}, {members:?}");
-                log.remove_group(GROUP).unwrap();
-            }
-            assert!(!grants_vote(&dir, GROUP), "{how}");
-            assert!(grants_vote(&dir, 8), "{how}");
+    // A founder's initial members are only itself, and a joining member has none.
+    for members in [&[1, 2, 3][..], &[1], &[]] {
+        let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
+        repair(&dir, &["--accept-loss"]);
+        for _ in 0..2 {
+            let log = open(&dir);
+            log.create_group(GROUP, voters(members)).unwrap();
+            assert!(is_refused(&log, GROUP), "{members:?}");
+            log.remove_group(GROUP).unwrap();
         }
+        assert!(!grants_vote(&dir, GROUP));
+        assert!(grants_vote(&dir, 8));
     }
 }
 
@@ -132,7 +130,7 @@ fn truncated(open: fn(&TempDir) -> RaftLog) -> TempDir {
         let at = bytes.windows(7).position(|part| part == b"corrupt").unwrap();
         bytes[at] ^= 1;
     });
-    repair(&dir, &["--cut"]);
+    repair(&dir, &["--cut", "--accept-loss"]);
     dir
 }
 
@@ -151,7 +149,7 @@ fn a_truncation_marks_the_groups_that_it_discards_and_no_others() {
 
 #[test]
 fn a_new_group_starts_after_the_loss_of_a_segment() {
-    for how in ["--accept-loss", "--cut"] {
+    for how in [&["--accept-loss"][..], &["--cut", "--accept-loss"]] {
         let dir = TempDir::new().unwrap();
         for group in [5, 6] {
             let log = open(&dir);
@@ -160,13 +158,13 @@ fn a_new_group_starts_after_the_loss_of_a_segment() {
         }
         let newest = LogView::open(dir.path()).unwrap().segments().last().unwrap().path().to_owned();
         std::fs::remove_file(newest).unwrap();
-        repair(&dir, &[how]);
+        repair(&dir, how);
         let log = open(&dir);
         log.create_group(8, voters(&[1, 2, 3])).unwrap();
         log.create_group(9, ConfState::default()).unwrap();
-        assert!(!is_refused(&log, 8) && !is_refused(&log, 9), "{how}");
+        assert!(!is_refused(&log, 8) && !is_refused(&log, 9), "{how:?}");
         drop(log);
-        assert!(grants_vote(&dir, GROUP), "{how}");
+        assert!(grants_vote(&dir, GROUP), "{how:?}");
     }
 }
 

@@ -89,17 +89,17 @@ fn corrupt(dir: &TempDir, needle: &str) {
 
 #[test]
 fn a_member_that_may_have_lost_a_vote_is_marked_until_a_recovery() {
-    for how in ["--accept-loss", "--cut"] {
+    for how in [&[][..], &["--cut"]] {
         let dir = member_that_lost_its_vote();
-        run(0, "repair", &dir, &["--yes", how]);
-        assert_eq!(refused(&dir), [SHARED, ALONE], "{how}");
+        run(0, "repair", &dir, &[&["--yes", "--accept-loss"], how].concat());
+        assert_eq!(refused(&dir), [SHARED, ALONE], "{how:?}");
         run(0, "recover", &dir, &["--group", "2", "--restored"]);
-        assert_eq!(refused(&dir), [SHARED, ALONE], "{how}");
+        assert_eq!(refused(&dir), [SHARED, ALONE], "{how:?}");
         let said = run(0, "recover", &dir, &["--group", "2", "--restored", "--yes"]);
         assert!(said.contains("group 2 may vote again"), "{said}");
-        assert_eq!(refused(&dir), [SHARED], "{how}");
+        assert_eq!(refused(&dir), [SHARED], "{how:?}");
         run(0, "recover", &dir, &["--group", "1", "--voters", "1", "--yes"]);
-        assert_eq!(refused(&dir), [0; 0], "{how}");
+        assert_eq!(refused(&dir), [0; 0], "{how:?}");
     }
 }
 
@@ -108,7 +108,7 @@ fn a_member_that_may_have_lost_a_vote_is_marked_until_a_recovery() {
 fn the_names_of_the_files_that_record_a_loss_never_change() {
     let dir = member_that_lost_its_vote();
     let exists = |name: &str| dir.path().join(name).is_file();
-    run(0, "repair", &dir, &["--cut", "--yes"]);
+    run(0, "repair", &dir, &["--cut", "--yes", "--accept-loss"]);
     let end = LogView::open(dir.path()).unwrap().end_lsn().get();
     assert!(exists("lost-data"));
     assert!(exists("repair-1/has-groups"));
@@ -124,7 +124,7 @@ fn the_names_of_the_files_that_record_a_loss_never_change() {
 #[test]
 fn a_forced_recovery_may_directly_follow_a_cut() {
     let dir = member_that_lost_its_vote();
-    run(0, "repair", &dir, &["--cut", "--yes"]);
+    run(0, "repair", &dir, &["--cut", "--yes", "--accept-loss"]);
     run(0, "recover", &dir, &["--group", "1", "--voters", "1", "--yes"]);
     assert_eq!(refused(&dir), [ALONE]);
 }
@@ -139,17 +139,17 @@ fn only_the_group_that_loses_an_entry_is_marked() {
 
 #[test]
 fn a_refused_start_does_not_keep_an_undo_from_removing_the_mark() {
-    for how in ["--accept-loss", "--cut"] {
+    for how in [&[][..], &["--cut"]] {
         let dir = member(1);
         corrupt(&dir, "shared 5.");
-        run(0, "repair", &dir, &["--yes", how]);
+        run(0, "repair", &dir, &[&["--yes", "--accept-loss"], how].concat());
         let log = open_as(1, dir.path());
-        assert!(is_refused_for_lost_data(&log, SHARED), "{how}");
+        assert!(is_refused_for_lost_data(&log, SHARED), "{how:?}");
         log.close().unwrap();
         drop(log);
         run(0, "repair", &dir, &["--undo", "--yes"]);
         corrupt(&dir, "rhared 5.");
-        assert_eq!(refused(&dir), [0; 0], "{how}");
+        assert_eq!(refused(&dir), [0; 0], "{how:?}");
     }
 }
 
@@ -211,7 +211,7 @@ fn the_labels_of_a_plain_log_do_not_hide_later_writes_from_an_undo() {
     wal.close().unwrap();
     drop(wal);
     corrupt(&dir, "second");
-    run(0, "repair", &dir, &["--yes", "--cut"]);
+    run(0, "repair", &dir, &["--cut", "--yes", "--accept-loss"]);
     let wal = open();
     let mut batch = Batch::new();
     batch.push_labelled(Label { kind: 0xa0, stream: 1, sequence: 1, extra: 0 }, &[b"later"]);
@@ -278,12 +278,12 @@ fn a_new_superblock_marks_the_groups_because_nothing_proves_the_end() {
     let oldest = view.oldest().get().to_string();
     drop(view);
     std::fs::remove_file(dir.path().join("superblock")).unwrap();
-    run(0, "repair", &dir, &["--rebuild-superblock", "--owner", "1", "--oldest", &oldest, "--yes"]);
+    run(0, "repair", &dir, &["--owner", "1", "--oldest", &oldest, "--yes", "--accept-loss"]);
     assert_eq!(refused(&dir), [SHARED, ALONE]);
 }
 
 #[test]
-fn a_group_that_has_lost_its_first_records_is_called_incomplete() {
+fn a_group_that_has_lost_its_first_records_is_named() {
     let dir = member(1);
     let log = open_as(1, dir.path());
     let mut batch = log.batch();
@@ -294,8 +294,8 @@ fn a_group_that_has_lost_its_first_records_is_called_incomplete() {
     drop(log);
     std::fs::remove_file(&segments(dir.path())[0]).unwrap();
     std::fs::remove_file(dir.path().join("superblock")).unwrap();
-    let said = run(1, "repair", &dir, &["--rebuild-superblock", "--owner", "1", "--yes"]);
-    assert!(said.contains("still incomplete") && !said.contains("not a group of tikv/raft"), "{said}");
+    let said = run(1, "repair", &dir, &["--owner", "1", "--yes"]);
+    assert!(said.contains("group 1") && !said.contains("not a group of tikv/raft"), "{said}");
 }
 
 fn session(node: u64, dir: &TempDir, work: impl FnOnce(&RaftLog)) {
@@ -336,7 +336,7 @@ fn the_files_of_a_diverged_copy_replace_nothing_without_consent() {
             std::fs::write(copy.path().join(name), bytes).unwrap();
         }
         std::fs::remove_file(&segments(copy.path())[2]).unwrap();
-        run(0, "repair", &copy, &["--cut", "--yes"]);
+        run(0, "repair", &copy, &["--cut", "--yes", "--accept-loss"]);
         let data = "copy".repeat(1000);
         session(1, &copy, |log| {
             let last = log.group(SHARED).unwrap().recovered().last_index;

@@ -79,9 +79,7 @@ fn every_command_reports_a_tombstone() {
     let tagged = "../../tests/golden/v2-streams-tagged";
     golden::put(copy.path(), &golden::files_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(tagged)));
     let dir = copy.path().to_str().unwrap();
-    for command in
-        [&["verify"][..], &["dump"], &["repair", "--rebuild-footers"], &["repair", "--drop-groups"]]
-    {
+    for command in [&["verify"][..], &["dump"], &["repair"], &["repair", "--cut"]] {
         let output = seawall(&[command, &[dir]].concat());
         let said = text(&output);
         assert!(
@@ -97,6 +95,6 @@ fn every_command_reports_a_tombstone() {
     let page = copy.path().join("report.html");
     assert!(!seawall(&["report", dir, "--html", page.to_str().unwrap()]).status.success());
     assert!(std::fs::read_to_string(page).unwrap().contains("It affects live data of group 1."));
-    assert!(seawall(&["repair", dir, "--drop-groups", "--yes"]).status.success());
+    assert!(seawall(&["repair", dir, "--yes", "--accept-loss"]).status.success());
     assert!(seawall(&["verify", dir]).status.success());
 }

@@ -35,9 +35,9 @@ fn repair(dir: &Path, more: &[&str]) -> (Option<i32>, String) {
 fn an_earlier_repair_is_not_offered_for_undoing_when_nothing_was_copied() {
     let dir = tempfile::tempdir().unwrap();
     write_and_damage(dir.path());
-    assert_eq!(repair(dir.path(), &["--cut", "--yes"]).0, Some(0));
+    assert_eq!(repair(dir.path(), &["--yes", "--accept-loss"]).0, Some(0));
     let wal = open(dir.path());
-    let (status, said) = repair(dir.path(), &["--cut", "--yes"]);
+    let (status, said) = repair(dir.path(), &["--yes", "--accept-loss"]);
     assert!(status == Some(2) && said.contains("is locked") && !said.contains("--undo"), "{said}");
     drop(wal);
 }
@@ -47,11 +47,11 @@ fn the_copies_that_were_made_last_are_restored() {
     let dir = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         write_and_damage(dir.path());
-        assert_eq!(repair(dir.path(), &["--cut", "--yes"]).0, Some(0));
+        assert_eq!(repair(dir.path(), &["--yes", "--accept-loss"]).0, Some(0));
     }
     std::fs::remove_dir_all(dir.path().join("repair-1")).unwrap();
     let (file, damaged) = write_and_damage(dir.path());
-    assert_eq!(repair(dir.path(), &["--cut", "--yes"]).0, Some(0));
+    assert_eq!(repair(dir.path(), &["--yes", "--accept-loss"]).0, Some(0));
     let (status, said) = repair(dir.path(), &["--undo", "--yes"]);
     assert!(status == Some(0) && said.contains("repair-3"), "{said}");
     assert!(std::fs::read(file).unwrap() == damaged);
@@ -61,7 +61,7 @@ fn the_copies_that_were_made_last_are_restored() {
 fn a_newer_manifest_is_refused_as_newer() {
     let dir = tempfile::tempdir().unwrap();
     write_and_damage(dir.path());
-    assert_eq!(repair(dir.path(), &["--cut", "--yes"]).0, Some(0));
+    assert_eq!(repair(dir.path(), &["--yes", "--accept-loss"]).0, Some(0));
     let body = "seawall repair 2\nsomething new\n";
     let manifest = format!("{body}end {:08x}\n", seawall::format::crc32(body.as_bytes()));
     std::fs::write(dir.path().join("repair-1/manifest"), manifest).unwrap();

@@ -1,4 +1,4 @@
-//! The operator begins with a random mode, whether or not it suits the damage.
+//! The operator begins with `--cut` or `--oldest`, whether or not that suits the damage.
 
 use seawall::io::sim::Rng;
 use seawall_test_support::search;
@@ -8,14 +8,7 @@ use super::operator::Session;
 use super::world::{NODE, World};
 use super::{has_lost_the_evidence, promises};
 
-const MODES: [&str; 6] = [
-    "--cut",
-    "--cut",
-    "--drop-groups",
-    "--rebuild-footers",
-    "--rebuild-superblock --owner 1",
-    "--rebuild-superblock --owner 1 --oldest",
-];
+const MODES: [&str; 2] = ["--cut --accept-loss", "--accept-loss --owner 1 --oldest"];
 
 fn command(world: &World, rng: &mut Rng) -> Vec<String> {
     let mode = MODES[rng.below(MODES.len() as u64) as usize];
@@ -26,7 +19,7 @@ fn command(world: &World, rng: &mut Rng) -> Vec<String> {
         let (number, _) = segment.file_name().unwrap().to_str().unwrap().split_once('-').unwrap();
         args.push(number.to_owned());
     }
-    if world.setup.has_standby && mode.starts_with("--rebuild-superblock") {
+    if world.setup.has_standby && mode.ends_with("--oldest") {
         args.extend(["--standby".to_owned(), world.path("standby").display().to_string()]);
     }
     if world.setup.is_encrypted {
@@ -39,6 +32,9 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
     let readable = world.readable_groups();
     let (status, _) = session.run(&command(world, rng));
     if status == 0 {
+        if !matches!(session.verify(world).0, 0 | 3) {
+            return Err("status 0, but the log does not verify".to_owned());
+        }
         world.open("log", NODE).map_err(|e| format!("status 0, but the log does not open: {e}"))?.close();
     }
     session.give_up_empty_standby(world)?;

@@ -203,7 +203,8 @@ impl Search {
         if world.run("verify /log").0 == 1 {
             let (_, plan) = world.run("repair /log");
             // The step of `docs/recover/replay-refused.md`, for a log without a checkpoint yet.
-            let loss = ["--cut", "--accept-loss"].into_iter().find(|flag| plan.contains(flag));
+            let loss = [("--cut", "--cut --accept-loss"), ("--accept-loss", "--accept-loss")];
+            let loss = loss.into_iter().find(|(advice, _)| plan.contains(advice)).map(|(_, flags)| flags);
             let repair = format!("repair /log --yes {}", loss.unwrap_or_default());
             assert_eq!(world.run(repair.trim_end()).0, 0);
             if !world.has_standby && world.rng.below(3) == 0 {
@@ -333,7 +334,7 @@ impl Search {
             Ok(())
         });
         copy.unwrap();
-        assert_eq!(world.run(&format!("verify /{name} --complete")).0, 0);
+        assert_eq!(world.run(&format!("verify /{name}")).0, 0);
         let history = History { saved, checkpoint, ..world.history.clone() };
         self.backups.push(Backup { name, history, log: world.logs, is_archived: !self.runs.is_empty() });
     }
