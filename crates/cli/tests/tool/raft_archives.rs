@@ -241,10 +241,10 @@ fn a_raft_log_is_recognized_without_its_snapshot_directory() {
         );
         std::fs::remove_dir(log.join("snapshots")).unwrap();
         let dir = log.to_str().unwrap();
-        expect(&["verify", dir], 0, said);
+        expect(&["verify", dir], status, said);
         let said = if status == 0 { "" } else { said };
         expect(&["recover", dir, "--all-groups"], status, said);
-        expect(&["repair", dir, "--drop-groups"], status, said);
+        expect(&["repair", dir], status, "");
     }
 }
 
