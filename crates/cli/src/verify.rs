@@ -329,35 +329,24 @@ fn document(found: &Verified) -> Document<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::io;
-    use std::sync::atomic::{AtomicBool, Ordering};
-
     use seawall::groups::GroupOptions;
-    use seawall::io::File;
-    use seawall::io::sim::SimDisk;
-    use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor};
+    use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, Trigger};
 
     use super::*;
 
-    #[derive(Clone, Default)]
-    struct FirstReadFails(Arc<AtomicBool>);
-
-    impl Interceptor for FirstReadFails {
-        fn read_at(&self, file: &dyn File, _: &str, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-            if !self.0.swap(true, Ordering::Relaxed) {
-                return Err(io::Error::other("a passing fault"));
-            }
-            file.read_at(buf, offset)
-        }
-    }
-
     #[test]
-    fn a_read_error_that_hides_the_groups_is_no_success() {
-        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());
-        let log = GroupOptions::new().open_on(Arc::clone(&disk)).unwrap();
+    fn a_passing_read_error_does_not_hide_the_groups() {
+        let written = SimDisk::new();
+        let log = GroupOptions::new().open_on(Arc::new(written.clone())).unwrap();
         log.create_group(1, None).unwrap();
         log.close().unwrap();
-        let verified = verify(&InterceptedDisk::wrap(disk, FirstReadFails::default()), |_| {});
-        assert!(matches!(verified, Err(Failure::Undone(why)) if why.contains("a passing fault")));
+        for read in 0..40 {
+            let disk = written.kill();
+            disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Read, read), Fault::Os(5)));
+            let disk: Arc<dyn Disk> = Arc::new(disk);
+            if let Ok(found) = verify(&disk, |_| {}) {
+                assert!(found.groups.is_some() || found.verdict == Verdict::Damaged, "read {read}");
+            }
+        }
     }
 }

@@ -302,7 +302,8 @@ mod tests {
     #[test]
     fn a_founding_that_has_waited_for_the_silent_host_is_moved_too() {
         let mut answers: Vec<&[&[u64]]> = vec![&[&[1, 3]]; 11];
-        answers.extend([&[&[1, 3][..], &[]][..], &[&[1, 3], &[1, 2]]]);
+        answers.push(&[&[1, 3], &[]]);
+        answers.push(&[&[1, 3], &[1, 2]]);
         assert_eq!(decision(&answers).unwrap(), Next::Move(plan::of_replace(&[2], 2, 3).changes));
     }
 
