@@ -73,7 +73,7 @@ fn a_host_loses_its_disk_and_then_its_machine() {
         || seawall(&["cluster", "init", "7", "--voters", "1,2", "--timeout", "2", "--endpoints", &endpoints]);
     let refused = init();
     assert!(!refused.status.success() && text(&refused).contains("host 3 "), "{}", text(&refused));
-    page.run(3);
+    page.run(0);
     cluster.select(&mut page, &[1, 2, 4]);
     page.run(0);
     cluster.assert_applied(4, index);
