@@ -105,13 +105,28 @@ impl Segment {
 /// The application's own records may precede those of groups, so every record header is examined
 /// before a log is taken for one without groups.
 pub(crate) fn kind(dir: &Path, log: &LogView) -> Kind {
-    kind_by_first(usize::MAX, dir, log)
+    kind_by_first(usize::MAX, dir, log, drop)
+}
+
+/// Like [`kind`], but fails if a read error may have hidden the records of groups.
+pub(crate) fn certain_kind(dir: &Path, log: &LogView) -> Result<Kind, seawall::Error> {
+    let mut read_error = None;
+    let kind = kind_by_first(usize::MAX, dir, log, |e| {
+        // A writer may have released the segment.
+        if matches!(&e, seawall::Error::Io { source, .. } if source.kind() != std::io::ErrorKind::NotFound) {
+            read_error = Some(e);
+        }
+    });
+    match read_error {
+        Some(e) if kind == Kind::Records => Err(e),
+        _ => Ok(kind),
+    }
 }
 
 /// Like [`kind`], but looks only at the first records of each segment. For labels in listings,
 /// where a wrong guess is harmless.
 pub(crate) fn likely_kind(dir: &Path, log: &LogView) -> Kind {
-    kind_by_first(64, dir, log)
+    kind_by_first(64, dir, log, drop)
 }
 
 /// Whether the view has the codecs and keys that the log's groups need.
@@ -119,12 +134,17 @@ pub(crate) fn can_read_groups(log: &LogView) -> bool {
     GroupView::readable(log).ok().is_none_or(|groups| groups.missing.is_none())
 }
 
-fn kind_by_first(records: usize, dir: &Path, log: &LogView) -> Kind {
+fn kind_by_first(
+    records: usize,
+    dir: &Path,
+    log: &LogView,
+    mut on_error: impl FnMut(seawall::Error),
+) -> Kind {
     if files_of_raft(dir).is_some() {
         return Kind::Raft;
     }
     let has_group_record = |segment: &SegmentReader| {
-        let mut heads = segment.salvage().filter_map(Result::ok).take(records);
+        let mut heads = segment.salvage().filter_map(|head| head.map_err(&mut on_error).ok()).take(records);
         heads.any(|head| head.label.is_some_and(|label| LABEL_KINDS.contains(&label.kind)))
     };
     match log.segments().iter().any(has_group_record) {

@@ -229,7 +229,7 @@ fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<
         }
     };
     keys::check_given(&log)?;
-    match space_usage::kind(disk.path(), &log) {
+    match space_usage::certain_kind(disk.path(), &log)? {
         Kind::Raft => verify_raft(disk, progress),
         Kind::Groups => verify_groups(disk, progress),
         Kind::Records => verify_records(disk, Some(&log), progress),
