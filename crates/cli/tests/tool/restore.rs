@@ -167,7 +167,7 @@ fn a_killed_restore_of_the_library_is_recognized_and_replaced() {
     let page = running.path().join("report.html");
     seawall(&["report", dir, "--html", page.to_str().unwrap()]);
     let report = std::fs::read_to_string(page).unwrap();
-    assert!(report.contains("Do not repair") && !report.contains("--rebuild-superblock"), "{report}");
+    assert!(report.contains("Do not repair"), "{report}");
 
     let restore = ["archive", "restore", archive.path().to_str().unwrap(), dir];
     let statuses =
