@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{HumanBytes, HumanDuration};
 use seawall_replica::admin::cluster::{Cluster, Group, printable};
-use seawall_replica::admin::plan::{Change, HostCall, Plan, Purpose, Role, calls_of};
+use seawall_replica::admin::plan::{Change, HostCall, NewRole, Plan, PlanPurpose, calls_of};
 use seawall_replica::admin::{AdminCall, AdminError};
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -114,9 +114,9 @@ pub(super) fn report(
     // The outcomes of a dry run are its refusals.
     let possible = changes.len() - outcomes.len();
     let (would, did, place) = match purpose {
-        Purpose::MoveTo(to) => ("move", "moved", format!(" to host {to}")),
-        Purpose::Retire(host) => ("move", "moved", format!(" from host {host}")),
-        Purpose::Add => ("be added", "added", String::new()),
+        PlanPurpose::MoveTo(to) => ("move", "moved", format!(" to host {to}")),
+        PlanPurpose::Retire(host) => ("move", "moved", format!(" from host {host}")),
+        PlanPurpose::Add => ("be added", "added", String::new()),
     };
     if format == Format::Json {
         print_json(plan, outcomes, is_dry_run);
@@ -145,12 +145,12 @@ fn describe(cluster: &Cluster, Change { group, to, role }: Change) -> String {
         |host: u64| cluster.groups.get(&group).is_some_and(|it| it.view.learners.contains(&host));
     let is_member = cluster.groups.get(&group).is_some_and(|it| it.has(to));
     match role {
-        Role::SuccessorOf(from) if is_learner(from) && is_member => {
+        NewRole::SuccessorOf(from) if is_learner(from) && is_member => {
             format!("group {group}: learner {from} leaves")
         }
-        Role::SuccessorOf(from) => format!("group {group}: host {from} -> host {to}"),
-        Role::Voter => format!("group {group}: new voter on host {to}"),
-        Role::Learner => format!("group {group}: new learner on host {to}"),
+        NewRole::SuccessorOf(from) => format!("group {group}: host {from} -> host {to}"),
+        NewRole::Voter => format!("group {group}: new voter on host {to}"),
+        NewRole::Learner => format!("group {group}: new learner on host {to}"),
     }
 }
 
@@ -190,7 +190,7 @@ fn addresses_of_targets<'a>(
     given: Option<&'a str>,
 ) -> Result<BTreeMap<u64, &'a str>, Failure> {
     let own = |to: u64| cluster.hosts.get(&to).map(|host| &*host.overview.address);
-    let Purpose::MoveTo(to) = plan.purpose else {
+    let PlanPurpose::MoveTo(to) = plan.purpose else {
         return Ok(plan.changes.iter().filter_map(|change| Some((change.to, own(change.to)?))).collect());
     };
     let address = given.or(own(to)).ok_or_else(|| {

@@ -1,7 +1,7 @@
 //! `seawall cluster replace` and `retire`: carries out the rounds that [`Evacuation`] decides.
 
 use seawall_replica::admin::cluster::Cluster;
-use seawall_replica::admin::evacuation::{Destination, Evacuation, EvacuationError, Next};
+use seawall_replica::admin::evacuation::{Evacuation, EvacuationError, NewHosts, Next};
 use seawall_replica::admin::{AdminCall, AdminClient};
 use tokio::time::{Instant, sleep};
 
@@ -15,7 +15,7 @@ use crate::output::Format;
 pub(super) async fn run(
     clients: &[AdminClient],
     host: u64,
-    destination: Destination,
+    destination: NewHosts,
     address: Option<&str>,
     pace: &PaceOptions,
     format: Format,

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use seawall_replica::Tls;
 use seawall_replica::admin::cluster::{Cluster, ClusterError};
-use seawall_replica::admin::evacuation::Destination;
+use seawall_replica::admin::evacuation::NewHosts;
 use seawall_replica::admin::plan::{self, PlanError};
 use seawall_replica::admin::{AdminClient, spread};
 
@@ -268,10 +268,10 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
                 changes::run(&cluster, &plan, options.address.as_deref(), &options.pace, format).await
             }
             Command::Replace { old, new, options: MoveOptions { address, pace } } => {
-                evacuate::run(&clients, *old, Destination::Host(*new), address.as_deref(), pace, format).await
+                evacuate::run(&clients, *old, NewHosts::One(*new), address.as_deref(), pace, format).await
             }
             Command::Retire { host, options } => {
-                evacuate::run(&clients, *host, Destination::Emptiest, None, options, format).await
+                evacuate::run(&clients, *host, NewHosts::Emptiest, None, options, format).await
             }
             Command::Replicate { groups, voters, options } => {
                 let cluster = cluster().await?;

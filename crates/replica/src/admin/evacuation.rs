@@ -25,14 +25,14 @@ use super::spread;
 use crate::identity::FIRST_ENTRIES;
 
 /// An application may never stop creating partitions on the host.
-const MAX_ROUNDS: usize = 5;
+const MAX_MOVE_ROUNDS: usize = 5;
 
 /// An abandoned founding looks like one that is under way, so a wait ends when none has finished
 /// for this long.
 const MAX_TIME_WITHOUT_PROGRESS: Duration = Duration::from_secs(10);
 
 /// The time for an application to begin the foundings whose voters it has chosen already.
-const PAUSE: Duration = Duration::from_secs(2);
+const FOUNDING_PAUSE: Duration = Duration::from_secs(2);
 
 /// The longest time until the others notice that a host has lost power. A founding that names the
 /// host waits for it that long, and leaves no trace meanwhile.
@@ -40,8 +40,8 @@ const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(15);
 
 /// Where the replicas go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Destination {
-    Host(u64),
+pub enum NewHosts {
+    One(u64),
     /// The hosts that have the fewest.
     Emptiest,
 }
@@ -78,7 +78,7 @@ pub enum EvacuationError {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Phase {
+enum EvacuationPhase {
     Moved,
     FirstWait,
     Pause { until: Instant },
@@ -88,8 +88,8 @@ enum Phase {
 #[derive(Debug)]
 pub struct Evacuation {
     host: u64,
-    destination: Destination,
-    phase: Phase,
+    destination: NewHosts,
+    phase: EvacuationPhase,
     rounds: usize,
     /// From then on, no founding waits for the host.
     unblocked_at: Instant,
@@ -118,18 +118,18 @@ impl Evacuation {
     pub fn begin(
         cluster: &Cluster,
         host: u64,
-        destination: Destination,
+        destination: NewHosts,
         now: Instant,
     ) -> Result<(Evacuation, Plan), PlanError> {
         match destination {
-            Destination::Host(new) => plan::check_hosts(cluster, Some(host), new)?,
-            Destination::Emptiest => plan::check_known(cluster, host)?,
+            NewHosts::One(new) => plan::check_hosts(cluster, Some(host), new)?,
+            NewHosts::Emptiest => plan::check_known(cluster, host)?,
         }
         let is_unnoticed = !cluster.hosts.contains_key(&host) && cluster.why_down(host).is_none();
         let mut evacuation = Evacuation {
             host,
             destination,
-            phase: Phase::Moved,
+            phase: EvacuationPhase::Moved,
             rounds: 0,
             unblocked_at: if is_unnoticed { now + FAILURE_DETECTION_TIME } else { now },
             moved: BTreeSet::new(),
@@ -149,9 +149,9 @@ impl Evacuation {
 
     /// Call it once all changes so far are made.
     pub fn next(&mut self, cluster: &Cluster, now: Instant) -> Result<Next, EvacuationError> {
-        if matches!(self.phase, Phase::Moved) {
+        if matches!(self.phase, EvacuationPhase::Moved) {
             self.begin_wait(cluster, now);
-            self.phase = Phase::FirstWait;
+            self.phase = EvacuationPhase::FirstWait;
         }
         self.update_wait(cluster, now);
         if !self.awaited.is_empty() {
@@ -161,25 +161,25 @@ impl Evacuation {
         let due = self.due(cluster);
         if !due.is_empty() {
             let changes = self.plan_round(cluster, due)?.changes;
-            if self.rounds > MAX_ROUNDS {
+            if self.rounds > MAX_MOVE_ROUNDS {
                 return Err(EvacuationError::StillAppearing { host: self.host, changes });
             }
             return Ok(Next::Move(changes));
         }
 
         match self.phase {
-            Phase::Moved | Phase::FirstWait => {
-                self.phase = Phase::Pause { until: now.max(self.unblocked_at) + PAUSE }
+            EvacuationPhase::Moved | EvacuationPhase::FirstWait => {
+                self.phase = EvacuationPhase::Pause { until: now.max(self.unblocked_at) + FOUNDING_PAUSE }
             }
-            Phase::Pause { until } if now < until => {}
-            Phase::Pause { .. } => {
+            EvacuationPhase::Pause { until } if now < until => {}
+            EvacuationPhase::Pause { .. } => {
                 self.begin_wait(cluster, now);
-                self.phase = Phase::LastWait;
+                self.phase = EvacuationPhase::LastWait;
                 return self.next(cluster, now);
             }
             // Later foundings may never end, so only those that show the host are awaited.
-            Phase::LastWait if self.is_in_later_founding(cluster) => self.begin_wait(cluster, now),
-            Phase::LastWait => {
+            EvacuationPhase::LastWait if self.is_in_later_founding(cluster) => self.begin_wait(cluster, now),
+            EvacuationPhase::LastWait => {
                 self.check_empty(cluster)?;
                 return Ok(Next::Done);
             }
@@ -217,12 +217,12 @@ impl Evacuation {
 
     fn plan_round(&mut self, cluster: &Cluster, groups: Vec<u64>) -> Result<Plan, PlanError> {
         let plan = match self.destination {
-            Destination::Host(new) => plan::of_replace(&groups, self.host, new),
-            Destination::Emptiest => spread::of_retire(cluster, &groups, self.host)?,
+            NewHosts::One(new) => plan::of_replace(&groups, self.host, new),
+            NewHosts::Emptiest => spread::of_retire(cluster, &groups, self.host)?,
         };
         self.moved.extend(groups);
         self.rounds += 1;
-        self.phase = Phase::Moved;
+        self.phase = EvacuationPhase::Moved;
         Ok(plan)
     }
 
@@ -252,7 +252,7 @@ impl Evacuation {
 
         let is_unasked = |id: &u64| {
             let may_be_up = !cluster.hosts.contains_key(id) && cluster.why_down(*id).is_none();
-            may_be_up && self.destination != Destination::Host(*id)
+            may_be_up && self.destination != NewHosts::One(*id)
         };
         let unasked: Vec<u64> = cluster.replica_counts().into_keys().filter(is_unasked).collect();
         if !has_answered && !unasked.is_empty() {
@@ -288,7 +288,7 @@ mod tests {
     /// are asked each second, and the last of their `answers` lasts.
     fn decision(answers: &[&[&[u64]]]) -> Result<Next, EvacuationError> {
         let began = Instant::now();
-        let (mut evacuation, _) = Evacuation::begin(&cluster(&[&[1, 2]]), 2, Destination::Host(3), began)?;
+        let (mut evacuation, _) = Evacuation::begin(&cluster(&[&[1, 2]]), 2, NewHosts::One(3), began)?;
         for second in 0..60 {
             let cluster = cluster(answers[second.min(answers.len() - 1)]);
             match evacuation.next(&cluster, began + Duration::from_secs(second as u64))? {

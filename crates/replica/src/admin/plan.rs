@@ -32,11 +32,11 @@ pub enum PlanError {
 pub struct Change {
     pub group: u64,
     pub to: u64,
-    pub role: Role,
+    pub role: NewRole,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum NewRole {
     /// It takes the role of this host, which leaves the group.
     SuccessorOf(u64),
     Voter,
@@ -44,7 +44,7 @@ pub enum Role {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub enum PlanPurpose {
     MoveTo(u64),
     Retire(u64),
     Add,
@@ -52,7 +52,7 @@ pub enum Purpose {
 
 #[derive(Debug)]
 pub struct Plan {
-    pub purpose: Purpose,
+    pub purpose: PlanPurpose,
     /// Those of one group are carried out in their order.
     pub changes: Vec<Change>,
     /// The reasons why the plan may lack groups.
@@ -64,8 +64,8 @@ pub struct Plan {
 impl Change {
     pub fn from(self) -> Option<u64> {
         match self.role {
-            Role::SuccessorOf(from) => Some(from),
-            Role::Voter | Role::Learner => None,
+            NewRole::SuccessorOf(from) => Some(from),
+            NewRole::Voter | NewRole::Learner => None,
         }
     }
 }
@@ -90,8 +90,10 @@ pub fn calls_of(cluster: &Cluster, state: &Group, change: Change) -> Option<Vec<
         calls.push(HostCall { client: target.client.clone(), call: AdminCall::CatchUp { group } });
     }
     calls.push(on_agent(match role {
-        Role::SuccessorOf(old) => AdminCall::Replace { group, old, new: to },
-        Role::Voter | Role::Learner => AdminCall::Add { group, member: to, votes: role == Role::Voter },
+        NewRole::SuccessorOf(old) => AdminCall::Replace { group, old, new: to },
+        NewRole::Voter | NewRole::Learner => {
+            AdminCall::Add { group, member: to, votes: role == NewRole::Voter }
+        }
     }));
     Some(calls)
 }
@@ -112,13 +114,18 @@ pub(super) fn check_known(cluster: &Cluster, host: u64) -> Result<(), PlanError>
 
 pub fn of_add(cluster: &Cluster, group: u64, to: u64) -> Result<Plan, PlanError> {
     cluster.host(to)?;
-    let change = (!cluster.group(group)?.has(to)).then_some(Change { group, to, role: Role::Learner });
-    Ok(Plan { purpose: Purpose::Add, changes: change.into_iter().collect(), gaps: Vec::new(), hint: None })
+    let change = (!cluster.group(group)?.has(to)).then_some(Change { group, to, role: NewRole::Learner });
+    Ok(Plan {
+        purpose: PlanPurpose::Add,
+        changes: change.into_iter().collect(),
+        gaps: Vec::new(),
+        hint: None,
+    })
 }
 
 pub(super) fn of_replace(groups: &[u64], old: u64, new: u64) -> Plan {
-    let changes = groups.iter().map(|&group| Change { group, to: new, role: Role::SuccessorOf(old) });
-    Plan { purpose: Purpose::MoveTo(new), changes: changes.collect(), gaps: Vec::new(), hint: None }
+    let changes = groups.iter().map(|&group| Change { group, to: new, role: NewRole::SuccessorOf(old) });
+    Plan { purpose: PlanPurpose::MoveTo(new), changes: changes.collect(), gaps: Vec::new(), hint: None }
 }
 
 pub fn of_move(cluster: &Cluster, groups: &[u64], from: Option<u64>, to: u64) -> Result<Plan, PlanError> {
@@ -144,7 +151,7 @@ pub fn of_move(cluster: &Cluster, groups: &[u64], from: Option<u64>, to: u64) ->
     let hint = from.filter(stays).map(|from| {
         format!("host {to} has its share already. To empty host {from}, run `seawall cluster retire {from}`")
     });
-    Ok(Plan { purpose: Purpose::MoveTo(to), changes: planner.changes, gaps: Vec::new(), hint })
+    Ok(Plan { purpose: PlanPurpose::MoveTo(to), changes: planner.changes, gaps: Vec::new(), hint })
 }
 
 struct Planner<'a> {
@@ -191,7 +198,7 @@ impl<'a> Planner<'a> {
     fn add(&mut self, id: u64, group: &Group, from: u64) {
         self.counts.insert(from, self.count(from).saturating_sub(1));
         *self.counts.entry(self.to).or_default() += usize::from(!group.has(self.to));
-        self.changes.push(Change { group: id, to: self.to, role: Role::SuccessorOf(from) });
+        self.changes.push(Change { group: id, to: self.to, role: NewRole::SuccessorOf(from) });
     }
 
     /// Finishes interrupted moves, and then moves replicas while that evens the counts out.
@@ -257,7 +264,7 @@ mod tests {
         let interrupted = cluster([vec![1, 2, 3, 4], vec![1, 2, 4], vec![1, 3, 4], vec![2, 3, 4]]);
         assert_eq!(
             of_move(&interrupted, &[], None, 4).unwrap().changes,
-            [Change { group: 1, to: 4, role: Role::SuccessorOf(3) }]
+            [Change { group: 1, to: 4, role: NewRole::SuccessorOf(3) }]
         );
         assert_eq!(of_move(&interrupted, &[1, 2, 1], None, 4).unwrap().changes.len(), 1);
         assert!(of_move(&cluster(vec![vec![1, 2, 3, 4]; 5]), &[], None, 4).unwrap().changes.is_empty());

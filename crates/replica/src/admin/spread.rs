@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::cluster::{Cluster, Group, list_groups};
-use super::plan::{Change, Plan, PlanError, Purpose, Role};
+use super::plan::{Change, NewRole, Plan, PlanError, PlanPurpose};
 
 struct Spreader<'a> {
     cluster: &'a Cluster,
@@ -24,7 +24,7 @@ impl<'a> Spreader<'a> {
     /// Plans a new voter on the host that has the fewest replicas. A learner comes first, because
     /// it has the data already. A drained host comes late, because it is about to stop, and
     /// one that is nearly full comes last.
-    fn add_voter(&mut self, id: u64, group: &Group, role: Role) {
+    fn add_voter(&mut self, id: u64, group: &Group, role: NewRole) {
         let planned = self.changes.iter().rev().take_while(|change| change.group == id);
         let planned: Vec<u64> = planned.map(|change| change.to).collect();
         let can_vote = |host: &u64| {
@@ -49,7 +49,7 @@ impl<'a> Spreader<'a> {
         self.changes.push(Change { group: id, to, role });
     }
 
-    fn finish(mut self, purpose: Purpose, gaps: Vec<String>) -> Result<Plan, PlanError> {
+    fn finish(mut self, purpose: PlanPurpose, gaps: Vec<String>) -> Result<Plan, PlanError> {
         self.unplaced.dedup();
         if !self.unplaced.is_empty() {
             return Err(PlanError::NoHostLeft(self.unplaced));
@@ -67,7 +67,7 @@ pub(super) fn of_retire(cluster: &Cluster, groups: &[u64], host: u64) -> Result<
     for &id in groups {
         let group = cluster.group(id)?;
         let voters = &group.view.voters;
-        let role = Role::SuccessorOf(host);
+        let role = NewRole::SuccessorOf(host);
         // An interrupted change has added the successor already.
         let has_successor =
             voters.len().is_multiple_of(2) && voters.len() > group.intended_voters().unwrap_or(usual);
@@ -80,7 +80,7 @@ pub(super) fn of_retire(cluster: &Cluster, groups: &[u64], host: u64) -> Result<
             _ => spreader.add_voter(id, group, role),
         }
     }
-    spreader.finish(Purpose::Retire(host), Vec::new())
+    spreader.finish(PlanPurpose::Retire(host), Vec::new())
 }
 
 pub fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize>) -> Result<Plan, PlanError> {
@@ -92,13 +92,13 @@ pub fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize>) -> R
             0 => unknown.push(id),
             present => {
                 let intended = voters.or(group.intended_voters()).unwrap_or(present);
-                (present..intended).for_each(|_| spreader.add_voter(id, group, Role::Voter));
+                (present..intended).for_each(|_| spreader.add_voter(id, group, NewRole::Voter));
             }
         }
     }
     let gap = (!unknown.is_empty())
         .then(|| format!("not checked, because no replica runs: {}", list_groups(&unknown)));
-    let mut plan = spreader.finish(Purpose::Add, gap.into_iter().collect())?;
+    let mut plan = spreader.finish(PlanPurpose::Add, gap.into_iter().collect())?;
     if voters.is_none() && cluster.groups.values().all(|group| group.intended_voters().is_none()) {
         plan.hint =
             Some("no host sets `HostOptions::intended_voters`: give the number with --voters".to_owned());

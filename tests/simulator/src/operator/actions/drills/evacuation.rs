@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use seawall_replica::admin::cluster::Cluster;
-use seawall_replica::admin::evacuation::{Destination, Evacuation, Next};
+use seawall_replica::admin::evacuation::{Evacuation, NewHosts, Next};
 use seawall_replica::admin::plan::{self, HostCall};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -66,7 +66,7 @@ async fn make_all(
     making.join_all().await.into_iter().collect()
 }
 
-async fn run_command(world: &'static World, host: u64, destination: Destination) -> Result<(), String> {
+async fn run_command(world: &'static World, host: u64, destination: NewHosts) -> Result<(), String> {
     let cluster = ask_all(world).await;
     let (mut evacuation, plan) =
         Evacuation::begin(&cluster, host, destination, Instant::now()).map_err(|e| e.to_string())?;
@@ -84,7 +84,7 @@ async fn run_command(world: &'static World, host: u64, destination: Destination)
     }
 }
 
-async fn insist(world: &'static World, host: u64, destination: Destination) {
+async fn insist(world: &'static World, host: u64, destination: NewHosts) {
     for attempt in 1..=ATTEMPTS {
         let result = run_command(world, host, destination).await;
         note(format_args!("the command ends: {result:?}"));
@@ -121,7 +121,7 @@ async fn check_empty(world: &'static World, host: u64, others: &BTreeSet<u64>) {
 impl Step {
     pub(in super::super) async fn drill_retire(&mut self) -> Option<()> {
         let host = self.pick_server();
-        self.evacuate(host, Destination::Emptiest).await
+        self.evacuate(host, NewHosts::Emptiest).await
     }
 
     pub(in super::super) async fn drill_replace(&mut self) -> Option<()> {
@@ -133,10 +133,10 @@ impl Step {
             *id != old.id && !groups.any(|group| group.is_placed_on(old.id) && group.is_placed_on(*id))
         };
         let new = self.random.choose((1..=world.scenario.hosts).filter(shares_no_group))?;
-        self.evacuate(old, Destination::Host(new)).await
+        self.evacuate(old, NewHosts::One(new)).await
     }
 
-    async fn evacuate(&mut self, host: &'static Server, destination: Destination) -> Option<()> {
+    async fn evacuate(&mut self, host: &'static Server, destination: NewHosts) -> Option<()> {
         let world = self.world;
         let scenario = &world.scenario;
         // A host with an earlier history may be refused by the others until an operator resets it.
@@ -168,7 +168,7 @@ impl Step {
 
         let mut new_groups = Vec::new();
         for _ in 0..self.random.between(1..=3) {
-            let candidates = others.iter().copied().filter(|id| destination != Destination::Host(*id));
+            let candidates = others.iter().copied().filter(|id| destination != NewHosts::One(*id));
             let founders = self.random.sample(candidates, 2).into_iter().chain([host.id]).collect();
             new_groups.push(world.plan_group_on(world.groups().len() as u64 + 1, founders));
         }
