@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use indicatif::{HumanBytes, HumanDuration};
 use seawall_replica::admin::cluster::{Cluster, Group, printable};
-use seawall_replica::admin::{AdminCall, AdminClient, AdminError};
+use seawall_replica::admin::plan::{Change, HostCall, NewRole, Plan, PlanPurpose, calls_of};
+use seawall_replica::admin::{AdminCall, AdminError};
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::PaceOptions;
-use super::plan::{Change, Plan, Purpose, Role};
 use super::refusals;
 use crate::exit_status::Health;
 use crate::failure::Failure;
@@ -114,9 +114,9 @@ pub(super) fn report(
     // The outcomes of a dry run are its refusals.
     let possible = changes.len() - outcomes.len();
     let (would, did, place) = match purpose {
-        Purpose::MoveTo(to) => ("move", "moved", format!(" to host {to}")),
-        Purpose::Retire(host) => ("move", "moved", format!(" from host {host}")),
-        Purpose::Add => ("be added", "added", String::new()),
+        PlanPurpose::MoveTo(to) => ("move", "moved", format!(" to host {to}")),
+        PlanPurpose::Retire(host) => ("move", "moved", format!(" from host {host}")),
+        PlanPurpose::Add => ("be added", "added", String::new()),
     };
     if format == Format::Json {
         print_json(plan, outcomes, is_dry_run);
@@ -140,26 +140,17 @@ pub(super) fn report(
     Ok(if plan.gaps.is_empty() { Health::Good } else { Health::Degraded })
 }
 
-/// Tells the hosts that `leaving` has left all its groups.
-pub(super) async fn announce_retirement(cluster: &Cluster, leaving: u64, options: &PaceOptions) {
-    for host in cluster.hosts.values().filter(|_| !options.change.dry_run) {
-        let call = AdminCall::Retired { member: leaving };
-        // If a host misses the call, a later `init` refuses, and names the retired host.
-        host.client.call::<()>(call, options.change.timeout()).await.ok();
-    }
-}
-
 fn describe(cluster: &Cluster, Change { group, to, role }: Change) -> String {
     let is_learner =
         |host: u64| cluster.groups.get(&group).is_some_and(|it| it.view.learners.contains(&host));
     let is_member = cluster.groups.get(&group).is_some_and(|it| it.has(to));
     match role {
-        Role::SuccessorOf(from) if is_learner(from) && is_member => {
+        NewRole::SuccessorOf(from) if is_learner(from) && is_member => {
             format!("group {group}: learner {from} leaves")
         }
-        Role::SuccessorOf(from) => format!("group {group}: host {from} -> host {to}"),
-        Role::Voter => format!("group {group}: new voter on host {to}"),
-        Role::Learner => format!("group {group}: new learner on host {to}"),
+        NewRole::SuccessorOf(from) => format!("group {group}: host {from} -> host {to}"),
+        NewRole::Voter => format!("group {group}: new voter on host {to}"),
+        NewRole::Learner => format!("group {group}: new learner on host {to}"),
     }
 }
 
@@ -199,7 +190,7 @@ fn addresses_of_targets<'a>(
     given: Option<&'a str>,
 ) -> Result<BTreeMap<u64, &'a str>, Failure> {
     let own = |to: u64| cluster.hosts.get(&to).map(|host| &*host.overview.address);
-    let Purpose::MoveTo(to) = plan.purpose else {
+    let PlanPurpose::MoveTo(to) = plan.purpose else {
         return Ok(plan.changes.iter().filter_map(|change| Some((change.to, own(change.to)?))).collect());
     };
     let address = given.or(own(to)).ok_or_else(|| {
@@ -224,31 +215,6 @@ async fn introduce(cluster: &Cluster, to: u64, address: &str, timeout: Duration)
         }
     }
     Ok(())
-}
-
-struct HostCall {
-    client: AdminClient,
-    call: AdminCall,
-}
-
-/// The calls of one change. A new member applies its log before it votes, because a voter that lags
-/// could not stand in for the one that leaves.
-fn calls_of(cluster: &Cluster, state: &Group, change: Change) -> Option<Vec<HostCall>> {
-    let Change { group, to, role } = change;
-    let agent = cluster.agent(state, change.from())?;
-    let on_agent = |call| HostCall { client: agent.clone(), call };
-    let mut calls = Vec::new();
-    if let Some(target) = cluster.hosts.get(&to)
-        && !state.view.voters.contains(&to)
-    {
-        calls.push(on_agent(AdminCall::Add { group, member: to, votes: false }));
-        calls.push(HostCall { client: target.client.clone(), call: AdminCall::CatchUp { group } });
-    }
-    calls.push(on_agent(match role {
-        Role::SuccessorOf(old) => AdminCall::Replace { group, old, new: to },
-        Role::Voter | Role::Learner => AdminCall::Add { group, member: to, votes: role == Role::Voter },
-    }));
-    Some(calls)
 }
 
 async fn make(calls: Option<Vec<HostCall>>, timeout: Duration) -> Result<(), ChangeError> {
@@ -344,8 +310,9 @@ mod tests {
     use seawall_replica::admin::cluster::AnsweringHost;
     use seawall_replica::admin::{AdminClient, HostOverview, ReplicaOverview};
 
+    use seawall_replica::admin::plan::of_move;
+
     use super::*;
-    use crate::cluster::plan::of_move;
 
     #[test]
     fn a_move_that_cannot_fit_is_refused() {

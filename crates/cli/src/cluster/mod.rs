@@ -6,22 +6,22 @@
 
 mod changes;
 mod delete;
+mod evacuate;
 mod init;
 mod leadership;
 mod maintenance;
-mod plan;
 mod refusals;
 mod remove;
-mod replace;
-mod spread;
 mod status;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use seawall_replica::Tls;
-use seawall_replica::admin::AdminClient;
 use seawall_replica::admin::cluster::{Cluster, ClusterError};
+use seawall_replica::admin::evacuation::NewHosts;
+use seawall_replica::admin::plan::{self, PlanError};
+use seawall_replica::admin::{AdminClient, spread};
 
 use self::maintenance::MaintenanceOptions;
 use crate::exit_status::Health;
@@ -108,8 +108,7 @@ enum Command {
     },
     /// Replace a host, dead or alive, by another in all its groups
     ///
-    /// Exit status: 0 done; 2 a replica was not moved; 3 all that were seen are moved, but a host,
-    /// such as a dead old one, has not answered, and may have the only copy of other groups.
+    /// Exit status: 0 the old host is a member of no group any more; 2 it may still be.
     Replace {
         /// The host that leaves
         old: u64,
@@ -218,6 +217,12 @@ impl From<ClusterError> for Failure {
     }
 }
 
+impl From<PlanError> for Failure {
+    fn from(e: PlanError) -> Failure {
+        Failure::Undone(e.to_string())
+    }
+}
+
 impl ChangeOptions {
     fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout.into())
@@ -262,15 +267,11 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
                 let plan = plan::of_move(&cluster, groups, *from, *to)?;
                 changes::run(&cluster, &plan, options.address.as_deref(), &options.pace, format).await
             }
-            Command::Replace { old, new, options } => {
-                replace::run(&clients, *old, *new, options, format).await
+            Command::Replace { old, new, options: MoveOptions { address, pace } } => {
+                evacuate::run(&clients, *old, NewHosts::One(*new), address.as_deref(), pace, format).await
             }
             Command::Retire { host, options } => {
-                let cluster = cluster().await?;
-                let plan = spread::of_retire(&cluster, *host)?;
-                let health = changes::run(&cluster, &plan, None, options, format).await?;
-                changes::announce_retirement(&cluster, *host, options).await;
-                Ok(health)
+                evacuate::run(&clients, *host, NewHosts::Emptiest, None, options, format).await
             }
             Command::Replicate { groups, voters, options } => {
                 let cluster = cluster().await?;

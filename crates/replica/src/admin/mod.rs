@@ -20,12 +20,15 @@ mod calls;
 mod client;
 pub mod cluster;
 mod describe;
+pub mod evacuation;
 pub mod health;
 mod maintenance;
 mod message;
 mod overview;
+pub mod plan;
 mod probe;
 pub(crate) mod server;
+pub mod spread;
 
 #[cfg(feature = "test-hooks")]
 pub use self::calls::call_directly;

@@ -174,8 +174,8 @@ fn why_replica_waits(awaited: Awaited) -> &'static str {
         }
         Awaited::Recovery => {
             "this replica is restored, copied or rolled back, and waits for the group's leader: start the other \
-             members. Only if no majority has its own directory any more, stop all members, and run \
-             `seawall recover --restored` on the most advanced one"
+             members. After `seawall restore --host`, start the first leader that it has named. If all members \
+             run and none leads, stop them, and run `seawall recover --restored` on the most advanced one"
         }
         Awaited::Migration => {
             "this replica was stored without a registry, and waits for the group's leader: start the other members. \

@@ -1,12 +1,11 @@
 //! Chooses the hosts that get replicas in `retire` and `replicate`.
 
+#![allow(missing_docs, clippy::missing_errors_doc)] // Not a stable API.
+
 use std::collections::BTreeMap;
 
-use seawall_replica::admin::cluster::{Cluster, Group};
-
-use super::plan::{Change, Plan, Purpose, Role, check_known, gaps_of_replace, unknown_groups};
-use super::status::list_groups;
-use crate::failure::Failure;
+use super::cluster::{Cluster, Group, list_groups};
+use super::plan::{Change, NewRole, Plan, PlanError, PlanPurpose};
 
 struct Spreader<'a> {
     cluster: &'a Cluster,
@@ -25,7 +24,7 @@ impl<'a> Spreader<'a> {
     /// Plans a new voter on the host that has the fewest replicas. A learner comes first, because
     /// it has the data already. A drained host comes late, because it is about to stop, and
     /// one that is nearly full comes last.
-    fn add_voter(&mut self, id: u64, group: &Group, role: Role) {
+    fn add_voter(&mut self, id: u64, group: &Group, role: NewRole) {
         let planned = self.changes.iter().rev().take_while(|change| change.group == id);
         let planned: Vec<u64> = planned.map(|change| change.to).collect();
         let can_vote = |host: &u64| {
@@ -50,29 +49,25 @@ impl<'a> Spreader<'a> {
         self.changes.push(Change { group: id, to, role });
     }
 
-    fn finish(mut self, purpose: Purpose, gaps: Vec<String>) -> Result<Plan, Failure> {
+    fn finish(mut self, purpose: PlanPurpose, gaps: Vec<String>) -> Result<Plan, PlanError> {
         self.unplaced.dedup();
         if !self.unplaced.is_empty() {
-            return Err(Failure::Undone(format!(
-                "no host is left to vote in {}, and nothing was changed. Start another host and add its endpoint. \
-                 For a group outside `Partitions`, that host must have started the group",
-                list_groups(&self.unplaced)
-            )));
+            return Err(PlanError::NoHostLeft(self.unplaced));
         }
         Ok(Plan { purpose, changes: self.changes, gaps, hint: None })
     }
 }
 
-pub(super) fn of_retire(cluster: &Cluster, host: u64) -> Result<Plan, Failure> {
-    check_known(cluster, host)?;
+pub(super) fn of_retire(cluster: &Cluster, groups: &[u64], host: u64) -> Result<Plan, PlanError> {
     let mut sizes = BTreeMap::<usize, usize>::new();
     cluster.groups.values().for_each(|group| *sizes.entry(group.view.voters.len()).or_default() += 1);
     let usual =
         sizes.into_iter().max_by_key(|(size, groups)| (size % 2, *groups)).map_or(0, |(size, _)| size);
     let mut spreader = Spreader::new(cluster);
-    for (&id, group) in cluster.groups.iter().filter(|(_, group)| group.has(host)) {
+    for &id in groups {
+        let group = cluster.group(id)?;
         let voters = &group.view.voters;
-        let role = Role::SuccessorOf(host);
+        let role = NewRole::SuccessorOf(host);
         // An interrupted change has added the successor already.
         let has_successor =
             voters.len().is_multiple_of(2) && voters.len() > group.intended_voters().unwrap_or(usual);
@@ -85,10 +80,10 @@ pub(super) fn of_retire(cluster: &Cluster, host: u64) -> Result<Plan, Failure> {
             _ => spreader.add_voter(id, group, role),
         }
     }
-    spreader.finish(Purpose::Retire(host), gaps_of_replace(cluster, host, &unknown_groups(cluster)))
+    spreader.finish(PlanPurpose::Retire(host), Vec::new())
 }
 
-pub(super) fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize>) -> Result<Plan, Failure> {
+pub fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize>) -> Result<Plan, PlanError> {
     only.iter().try_for_each(|id| cluster.group(*id).map(drop))?;
     let mut spreader = Spreader::new(cluster);
     let mut unknown = Vec::new();
@@ -97,13 +92,13 @@ pub(super) fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize
             0 => unknown.push(id),
             present => {
                 let intended = voters.or(group.intended_voters()).unwrap_or(present);
-                (present..intended).for_each(|_| spreader.add_voter(id, group, Role::Voter));
+                (present..intended).for_each(|_| spreader.add_voter(id, group, NewRole::Voter));
             }
         }
     }
     let gap = (!unknown.is_empty())
         .then(|| format!("not checked, because no replica runs: {}", list_groups(&unknown)));
-    let mut plan = spreader.finish(Purpose::Add, gap.into_iter().collect())?;
+    let mut plan = spreader.finish(PlanPurpose::Add, gap.into_iter().collect())?;
     if voters.is_none() && cluster.groups.values().all(|group| group.intended_voters().is_none()) {
         plan.hint =
             Some("no host sets `HostOptions::intended_voters`: give the number with --voters".to_owned());
