@@ -1,6 +1,6 @@
 //! The everyday calls of raft-engine's `Engine` and `LogBatch`, on a `GroupLog`. Copy this file to
 //! move a program that was written for raft-engine. The manual
-//! (`docs/embed/raft-engine-api.md`) lists the differences.
+//! (`docs/embed/raft-engine.md`) lists the differences.
 //!
 //! A region is a group, and an entry is stored as its protobuf encoding with term 0. Like
 //! raft-engine, this does not check Raft's rules; `seawall::raft::RaftLog` does. The file needs

@@ -24,7 +24,7 @@ use crate::{Flush, Ticket};
 /// # Offsets beyond the end
 ///
 /// [`Stream::read`] and [`Stream::wait_for`] accept an offset beyond the end, unless a consumer may
-/// have reached it before the stream lost offsets (`docs/log/reused-offsets.md`). They
+/// have reached it before the stream lost offsets (`docs/log/consumers.md`). They
 /// then fail with [`Error::Position`], because the consumer would skip the replacements.
 ///
 /// * After a truncation since the log was opened, that applies up to the former end.
@@ -103,7 +103,7 @@ impl Stream {
     /// stream is removed and created again, when its group is truncated or reset, and when the log
     /// is restored or loses records to a repair. A consumer that keeps its offset outside the log
     /// keeps the id with it, and starts over when the id differs: see the
-    /// manual (`docs/log/reused-offsets.md`).
+    /// manual (`docs/log/consumers.md`).
     ///
     /// Until one of these events, it is 0 for a stream written by a release without stream ids.
     #[must_use]
@@ -122,7 +122,7 @@ impl Stream {
     /// * Field 11 holds the name, which cannot change and must be unique.
     /// * An entry's term encodes its offsets. Term 0 appends a record with the next offset; a term
     ///   that would lower the offsets is rejected. Truncating or resetting the group is allowed,
-    ///   and reuses offsets (`docs/log/reused-offsets.md`).
+    ///   and reuses offsets (`docs/log/consumers.md`).
     ///
     /// Consumer positions are small groups with ids from 2^63 up, which `GroupLog::groups` also
     /// lists.

@@ -183,7 +183,7 @@ impl GroupLog {
     /// bytes per call, so that a lagging group cannot pin segments. Call this regularly, for
     /// example after each segment's worth of writes, or use [`GroupOptions::purge_in_background`].
     /// The guide gives the resulting bound on disk usage
-    /// (`docs/operate/freeing-space.md`).
+    /// (`docs/operate/disk-usage.md`).
     ///
     /// Appends and reads continue during a purge.
     ///

@@ -1,6 +1,6 @@
 //! Runs seeded random histories against raft-engine and against the example that offers its calls
 //! on Seawall, and compares every answer. Each deliberate difference is listed in
-//! `docs/embed/raft-engine-api.md`.
+//! `docs/embed/raft-engine.md`.
 
 #[path = "../../../../examples/raft_engine_api/engine.rs"]
 #[allow(unreachable_pub)]

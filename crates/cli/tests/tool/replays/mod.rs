@@ -119,7 +119,7 @@ impl Search {
         }
     }
 
-    /// `docs/operate/key-rotation.md`
+    /// `docs/operate/encryption.md`
     fn rotate_key(&mut self) {
         let keys = self.world.keys.clone().unwrap();
         let old = keys.reload().unwrap();
