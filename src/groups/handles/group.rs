@@ -292,7 +292,7 @@ impl Group {
         cx: &Context<'_>,
     ) -> Poll<Result<bool>> {
         // Replacing the subscriber unregisters the one from the previous poll.
-        let task = task.insert(Subscriber::new(cx));
+        let task = task.insert(Subscriber::new(cx.waker()));
         let wal = &self.shared().store().wal;
         loop {
             let contents = self.read()?;

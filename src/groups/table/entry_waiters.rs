@@ -47,11 +47,11 @@ impl EntryWaiters {
         self.rewinds.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Wakes the tasks that wait for an index below `end`.
+    /// Wakes the tasks that wait for an index below `end`, and all of them if it is `u64::MAX`.
     pub(in crate::groups) fn wake(&self, end: impl FnOnce() -> u64) {
         let end = end();
         let mut tasks = self.tasks.lock();
-        let passed = tasks.take(end);
+        let passed = if end == u64::MAX { tasks.take_all() } else { tasks.take(end) };
         self.any.store(!tasks.is_empty(), Ordering::Relaxed);
         drop(tasks);
         passed.wake();

@@ -1,69 +1,102 @@
 //! Tasks that wait for a position in the log to be reached, such as tailing readers.
 
-use std::sync::Arc;
-use std::task::Context;
+use std::cmp::Ordering;
+use std::collections::BinaryHeap;
+use std::sync::{Arc, Weak};
+use std::task::Waker;
 
 use crate::wal::commit::waiter::{TaskSlot, UserCalls};
 
-/// A waiting task's subscription. Dropping it lets `Subscribers` discard the task's entry.
+/// A waiting task's subscription, which any number of [`Subscribers`] may list. Dropping it frees
+/// the task at once, and lets each list discard its entry.
 #[derive(Debug)]
 pub(crate) struct Subscriber(Arc<TaskSlot>);
 
 impl Subscriber {
-    /// A subscription for the task that is polling.
+    /// A subscription that wakes `waker` once.
     #[must_use]
-    pub(crate) fn new(cx: &Context<'_>) -> Self {
+    pub(crate) fn new(waker: &Waker) -> Self {
         let slot = TaskSlot::default();
-        slot.set(cx.waker());
+        slot.set(waker);
         Subscriber(Arc::new(slot))
     }
 }
 
 /// Tasks that each wait for a monotonic counter, such as an LSN or an index, to pass a threshold.
 #[derive(Debug, Default)]
-pub(crate) struct Subscribers {
-    /// The lowest threshold in `tasks`.
-    lowest: u64,
-    tasks: Vec<(u64, Arc<TaskSlot>)>,
+pub(crate) struct Subscribers(BinaryHeap<Subscription>);
+
+/// The lowest threshold is the greatest, so that it is at the top of the heap.
+#[derive(Debug)]
+struct Subscription {
+    threshold: u64,
+    task: Weak<TaskSlot>,
 }
+
+impl Ord for Subscription {
+    fn cmp(&self, other: &Self) -> Ordering {
+        other.threshold.cmp(&self.threshold)
+    }
+}
+
+impl PartialOrd for Subscription {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Subscription {
+    fn eq(&self, other: &Self) -> bool {
+        self.threshold == other.threshold
+    }
+}
+
+impl Eq for Subscription {}
 
 impl Subscribers {
     /// Adds a task that waits until the counter exceeds `threshold`.
     pub(crate) fn add(&mut self, threshold: u64, task: &Subscriber) {
-        if self.tasks.len() == self.tasks.capacity() {
-            // Discard dropped subscriptions. Doing so only when the vector is full amortizes the
-            // cost.
-            self.tasks.retain(|(_, task)| Arc::strong_count(task) > 1);
+        if self.0.len() == self.0.capacity() {
+            // Discard dropped subscriptions, and leave space for as many as remain, which amortizes
+            // the cost.
+            self.0.retain(|entry| entry.task.strong_count() > 0);
+            self.0.reserve(self.0.len());
         }
-        self.lowest = if self.tasks.is_empty() { threshold } else { self.lowest.min(threshold) };
-        self.tasks.push((threshold, Arc::clone(&task.0)));
+        self.0.push(Subscription { threshold, task: Arc::downgrade(&task.0) });
     }
 
     /// Removes the tasks whose threshold is below `reached`.
     #[inline]
     pub(crate) fn take(&mut self, reached: u64) -> Wakeups {
-        if self.tasks.is_empty() || self.lowest >= reached {
+        if !self.has_passed(reached) {
             return Wakeups(Vec::new());
         }
         self.take_some(reached)
     }
 
+    #[inline]
+    fn has_passed(&self, reached: u64) -> bool {
+        self.0.peek().is_some_and(|lowest| lowest.threshold < reached)
+    }
+
+    #[inline(never)]
     fn take_some(&mut self, reached: u64) -> Wakeups {
-        let passed = self.tasks.extract_if(.., |(threshold, _)| *threshold < reached);
-        let passed = Wakeups(passed.map(|(_, task)| task).collect());
-        self.lowest = self.tasks.iter().map(|(threshold, _)| *threshold).min().unwrap_or_default();
-        passed
+        let mut passed = Vec::new();
+        while self.has_passed(reached) {
+            passed.extend(self.0.pop().and_then(|entry| entry.task.upgrade()));
+        }
+        Wakeups(passed)
     }
 
     /// Removes all tasks.
     pub(crate) fn take_all(&mut self) -> Wakeups {
-        Wakeups(std::mem::take(&mut self.tasks).into_iter().map(|(_, task)| task).collect())
+        Wakeups(std::mem::take(&mut self.0).into_iter().filter_map(|entry| entry.task.upgrade()).collect())
     }
 
     /// Whether no task is waiting.
     #[must_use]
     pub(crate) fn is_empty(&self) -> bool {
-        self.tasks.is_empty()
+        self.0.is_empty()
     }
 }
 
