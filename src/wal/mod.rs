@@ -35,7 +35,8 @@ use crate::error::{Error, LogUuid, Result};
 use crate::io::{Disk, File as _, Opener, Pair, Unprobed};
 use crate::lsn::{BatchLsns, Lsn, SegmentId};
 use crate::wal::commit::{
-    Batch, Flush, Placement, SubmitOptions, Submitter, Submitting, Subscriber, Ticket, TrySubmitError, Wait,
+    Batch, Flush, Placement, SleepingThread, SubmitOptions, Submitter, Submitting, Subscriber, Ticket,
+    TrySubmitError, Wait,
 };
 use crate::wal::inner::Log;
 use crate::wal::manager::{Hold, ReleasedSegment};
@@ -616,6 +617,15 @@ impl Wal {
     /// [`Error::Poisoned`]; [`Error::OtherProcess`].
     pub(crate) fn wait_durable_beyond(&self, lsn: Lsn) -> Result<bool> {
         self.log.pipeline.wait_durable_beyond(lsn)
+    }
+
+    /// Blocks until `thread` is woken, or the log closes or fails. Returns `false` if the log was
+    /// closed already.
+    ///
+    /// # Errors
+    /// As [`Wal::wait_durable_beyond`].
+    pub(crate) fn sleep_while_open(&self, thread: &SleepingThread) -> Result<bool> {
+        self.log.pipeline.sleep_while_open(thread)
     }
 
     /// The polling version of [`Wal::wait_durable_beyond`]. `task` is woken when the result may

@@ -16,7 +16,7 @@ use crate::groups::table::shared_group::{Bounds, GroupContents, SharedGroup};
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::position::Position;
 use crate::groups::types::state::{EntryKind, State};
-use crate::wal::commit::Subscriber;
+use crate::wal::commit::{SleepingThread, Subscriber};
 use crate::{Batch, Flush, Lsn, Ticket, Wait};
 
 /// An entry of a group.
@@ -259,12 +259,25 @@ impl Group {
 
     /// Like [`Group::wait_for`], but also returns `true` once `is_rewound` does.
     pub(crate) fn wait_for_or(&self, index: u64, is_rewound: impl Fn() -> bool) -> Result<bool> {
+        let wal = &self.shared.store().wal;
         loop {
-            let durable = self.shared.store().wal.durable_lsn();
-            if self.read()?.durable_end(durable) > index || is_rewound() {
+            let durable = wal.durable_lsn();
+            let contents = self.read()?;
+            if contents.durable_end(durable) > index || is_rewound() {
                 return Ok(true);
             }
-            if !self.shared.store().wal.wait_durable_beyond(durable)? {
+            let is_open = if index < contents.end_index() {
+                // The entry is submitted, so it takes at most a few flushes.
+                drop(contents);
+                wal.wait_durable_beyond(durable)?
+            } else {
+                // Sleep through the commits of other groups.
+                let thread = SleepingThread::new();
+                self.group.waiters.add(index, thread.subscriber());
+                drop(contents);
+                wal.sleep_while_open(&thread)?
+            };
+            if !is_open {
                 return Ok(self.durable_end()? > index);
             }
         }

@@ -1,4 +1,4 @@
-//! Tasks that wait for an entry of a group.
+//! Tasks and threads that wait for an entry of a group.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

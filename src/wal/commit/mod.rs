@@ -83,6 +83,6 @@ pub use async_backpressure::Submitter;
 pub use batch::{Batch, Placement, RecordOffset};
 pub(crate) use pipeline::{Pipeline, PipelineParts};
 pub use state::RecentBatches;
-pub(crate) use state::{Subscriber, Subscribers};
+pub(crate) use state::{SleepingThread, Subscriber, Subscribers};
 pub use submit::{Flush, SubmitOptions, Submitting, TrySubmitError, Wait};
 pub use ticket::Ticket;

@@ -9,7 +9,7 @@ use super::batch::{Batch, Limits, Placement};
 use super::buffer::Buffer;
 use super::compression::BlockCompressor;
 use super::linger::WaitCounter;
-use super::state::{Attempts, BlockSeq, CommitterState, Position, State, Subscriber};
+use super::state::{Attempts, BlockSeq, CommitterState, Position, SleepingThread, State, Subscriber};
 use super::unsynced::WriteLock;
 use super::waiter::Outcome;
 use crate::error::{Error, Result};
@@ -592,6 +592,21 @@ impl Pipeline {
             self.may_wait(&state)?;
             self.wait_for_progress(&mut state);
         }
+    }
+
+    /// Blocks until `thread` is woken, by its other subscriptions or because the log closes or
+    /// fails. Returns `false` if the log was closed already.
+    pub(crate) fn sleep_while_open(&self, thread: &SleepingThread) -> Result<bool> {
+        self.opener.check()?;
+        let mut state = self.state.lock();
+        if let Poll::Ready(result) = self.check_durable_beyond(&state, Lsn::MAX) {
+            return result;
+        }
+        self.may_wait(&state)?;
+        state.subscribe(Lsn::MAX, thread.subscriber());
+        drop(state);
+        thread.sleep();
+        Ok(true)
     }
 
     /// Like [`Pipeline::wait_durable_beyond`], for an async task. `task` is woken when it should

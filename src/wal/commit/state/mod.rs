@@ -48,7 +48,7 @@ use rotation::Rotation;
 pub(super) use staging::Staging;
 use status::Status;
 use subscribers::Wakeups;
-pub(crate) use subscribers::{Subscriber, Subscribers};
+pub(crate) use subscribers::{SleepingThread, Subscriber, Subscribers};
 
 /// The state protected by the commit lock.
 #[derive(Debug)]

@@ -3,8 +3,9 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::sync::{Arc, Weak};
-use std::task::Waker;
+use std::task::{Wake, Waker};
 
+use crate::util::sync::Futex;
 use crate::wal::commit::waiter::{TaskSlot, UserCalls};
 
 /// A waiting task's subscription, which any number of [`Subscribers`] may list. Dropping it frees
@@ -19,6 +20,43 @@ impl Subscriber {
         let slot = TaskSlot::default();
         slot.set(waker);
         Subscriber(Arc::new(slot))
+    }
+}
+
+/// The subscription of a thread that blocks until it is woken.
+#[derive(Debug)]
+pub(crate) struct SleepingThread {
+    signal: Arc<Signal>,
+    subscriber: Subscriber,
+}
+
+/// Becomes 1 when the thread is woken.
+#[derive(Debug, Default)]
+struct Signal(Futex);
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.0.store(1);
+        self.0.wake_one();
+    }
+}
+
+impl SleepingThread {
+    pub(crate) fn new() -> Self {
+        let signal = Arc::new(Signal::default());
+        let subscriber = Subscriber::new(&Waker::from(Arc::clone(&signal)));
+        SleepingThread { signal, subscriber }
+    }
+
+    pub(crate) fn subscriber(&self) -> &Subscriber {
+        &self.subscriber
+    }
+
+    /// Returns once the subscriber has been woken.
+    pub(crate) fn sleep(&self) {
+        while self.signal.0.load() == 0 {
+            self.signal.0.wait_while(0);
+        }
     }
 }
 
