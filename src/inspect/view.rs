@@ -100,7 +100,11 @@ impl LogView {
             Err(e) => Location::of_failure(e).into_iter().collect(),
         };
         match until_certain(disk, || Self::read_once(disk), faults) {
-            Outcome::Intact(result) | Outcome::Faulty(result, _) => result,
+            Outcome::Intact(result) | Outcome::Faulty(result, _) => {
+                let view = result?;
+                view.segments.iter().for_each(SegmentReader::enable_read_ahead);
+                Ok(view)
+            }
             Outcome::Unsettled => Err(unsettled(disk.path())),
         }
     }

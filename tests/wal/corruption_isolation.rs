@@ -163,8 +163,9 @@ fn corruption_ends_at_next_block() {
     let mut rng = Rng::new(5);
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     let mut batch = wal.batch();
-    batch.push(noise(700, &mut rng));
-    batch.push(noise(700, &mut rng));
+    // The view's first read must not reach the second record, which it would then have intact.
+    batch.push(noise(1500, &mut rng));
+    batch.push(noise(1500, &mut rng));
     let damaged = wal.commit(&batch).unwrap();
     wal.append(noise(500, &mut rng)).unwrap();
     let compressed = [wal.append([7; 20_000]).unwrap(), wal.append([8; 20_000]).unwrap()];

@@ -36,6 +36,7 @@ mod keys;
 mod mapped;
 mod marks;
 mod preallocate;
+mod read_ahead;
 mod read_unmapped;
 mod reader;
 mod record_types;
@@ -195,6 +196,8 @@ pub(crate) struct Segment {
     /// Whether a compressed block has been seen. If so, each read first looks for a compressed
     /// block, because the file offset of a compressed record's LSN may hold anything.
     has_compressed: AtomicBool,
+    /// See [`read_ahead`].
+    reads_ahead: AtomicBool,
 }
 
 fn warn_unmapped(path: &Path, e: &std::io::Error) {
@@ -254,6 +257,7 @@ impl Segment {
             number: NEXT.fetch_add(1, Ordering::Relaxed),
             stretches: SpanCache::default(),
             has_compressed: AtomicBool::new(false),
+            reads_ahead: AtomicBool::new(false),
         })
     }
 
@@ -358,7 +362,15 @@ impl Segment {
         {
             return Ok(bytes);
         }
-        self.fetch_from_file(offset, len)
+        self.fetch_unmapped(offset, len)
+    }
+
+    #[inline(never)]
+    fn fetch_unmapped(&self, offset: u64, len: usize) -> Result<Bytes> {
+        match self.buffered(offset, len, Bytes::copy_from_slice) {
+            Some(bytes) => Ok(bytes),
+            None => self.fetch_from_file(offset, len),
+        }
     }
 
     #[inline(never)]
@@ -404,8 +416,21 @@ impl Segment {
         {
             return Ok(RecordHeader::decode(bytes, &self.identity, lsn));
         }
-        let bytes = self.fetch(lsn, len)?;
-        Ok(RecordHeader::decode(&bytes, &self.identity, lsn))
+        self.unmapped_record_header(lsn, len)
+    }
+
+    #[inline(never)]
+    fn unmapped_record_header(
+        &self,
+        lsn: Lsn,
+        len: usize,
+    ) -> Result<std::result::Result<RecordHeader, Invalid>> {
+        let offset = self.offset(lsn);
+        let decode = |bytes: &[u8]| RecordHeader::decode(bytes, &self.identity, lsn);
+        match self.buffered(offset, len, decode) {
+            Some(header) => Ok(header),
+            None => Ok(decode(&self.fetch_from_file(offset, len)?)),
+        }
     }
 
     /// The record at `lsn`, which must end at or below `limit`.
@@ -551,6 +576,7 @@ impl Segment {
     }
 
     pub(crate) fn damage(&self, from: Lsn, to: Lsn, reason: CorruptionReason) -> Corruption {
+        self.discard_read_ahead();
         Corruption::new(&self.path, self.offset(from), from..to, reason)
     }
 
