@@ -7,10 +7,11 @@
 //!
 //! An LSN does not map directly to a file offset here: only the start of a compressed block is at
 //! the offset of its LSN. A segment with compressed blocks therefore looks up each record's block
-//! first, and each thread caches the piece that it read last.
+//! first, and each thread caches the piece and the table that it read last.
 
 use std::cell::RefCell;
 use std::ops::Range;
+use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -38,11 +39,28 @@ struct Last {
     records: Option<Bytes>,
 }
 
+/// The table of a compressed block.
+#[derive(Clone, Debug)]
+struct Table {
+    /// The segment's `number`.
+    segment: u64,
+    block: Lsn,
+    pieces: Rc<[Piece]>,
+}
+
+impl Table {
+    fn covers(&self, segment: &Segment, lsn: Lsn) -> bool {
+        let is_before_end = self.pieces.last().is_some_and(|last| lsn < last.end());
+        self.segment == segment.number && self.block <= lsn && is_before_end
+    }
+}
+
 /// The size of the largest decompressed piece of a block that a thread caches.
 const MAX_CACHED: usize = 64 << 10;
 
 thread_local! {
     static LAST: RefCell<Option<Last>> = const { RefCell::new(None) };
+    static LAST_TABLE: RefCell<Option<Table>> = const { RefCell::new(None) };
 }
 
 impl Last {
@@ -101,7 +119,7 @@ impl Segment {
 
     /// The first record of the piece that contains `lsn`, if that is in a compressed block.
     pub(super) fn piece_start(&self, lsn: Lsn) -> Result<Option<Lsn>> {
-        let Some((_, pieces)) = self.pieces_at(lsn)? else { return Ok(None) };
+        let Some(Table { pieces, .. }) = self.table_at(lsn)? else { return Ok(None) };
         Ok(pieces.iter().map(|piece| piece.lsn).rfind(|start| *start <= lsn))
     }
 
@@ -132,7 +150,7 @@ impl Segment {
     /// of the block); `None` if the block is not compressed.
     fn decompress_at(&self, lsn: Lsn, limit: Lsn) -> Result<Option<Bytes>> {
         let not_found = || Error::NotFound { lsn, next: limit };
-        let Some((block, pieces)) = self.pieces_at(lsn)? else { return Ok(None) };
+        let Some(Table { block, pieces, .. }) = self.table_at(lsn)? else { return Ok(None) };
         self.has_compressed.store(true, Ordering::Relaxed);
         let next = pieces.partition_point(|piece| piece.lsn <= lsn);
         // No piece covers the block header or the padding after the last record.
@@ -153,6 +171,19 @@ impl Segment {
             decompressed.remember();
         }
         Ok(bytes)
+    }
+
+    /// The table of the compressed block that contains `lsn`.
+    fn table_at(&self, lsn: Lsn) -> Result<Option<Table>> {
+        if let Ok(Some(table)) = LAST_TABLE.try_with(|last| last.borrow().clone())
+            && table.covers(self, lsn)
+        {
+            return Ok(Some(table));
+        }
+        let Some((block, pieces)) = self.pieces_at(lsn)? else { return Ok(None) };
+        let table = Table { segment: self.number, block, pieces: pieces.into() };
+        drop(LAST_TABLE.try_with(|last| last.replace(Some(table.clone()))));
+        Ok(Some(table))
     }
 
     /// The LSN and the independently compressed pieces of the compressed block that contains `lsn`.

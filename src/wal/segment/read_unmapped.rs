@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Segment, SegmentReader, load_footer};
+use super::{Blocks, Segment, SegmentReader, load_footer};
 use crate::error::{Corruption, CorruptionReason, Error, Result};
 use crate::format::PAGE;
 use crate::format::segment::{Generation, SegmentHeader};
@@ -58,7 +58,14 @@ impl SegmentReader {
         if !lsns.is_empty() && SegmentHeader::decode(&pages[1], segment.generation.uuid).is_err() {
             return corrupt(PAGE as u64, CorruptionReason::SegmentHeader);
         }
-        self.heads().try_for_each(|head| self.read_stored(head?.lsn).map(drop))?;
+        // Reading each header first would read and decompress a large compressed record twice.
+        for block in Blocks::new(segment, lsns.start, self.limit) {
+            let block = block?;
+            let mut at = block.start;
+            while at < block.end {
+                at = at.plus(segment.read_stored(at, block.end)?.len_in_log());
+            }
+        }
         if segment.footer().is_some()
             && !load_footer(segment, lsns.end, ReadMode::Pread)?.is_some_and(|f| f.is_whole())
         {

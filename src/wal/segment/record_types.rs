@@ -5,7 +5,7 @@ use std::num::NonZeroU16;
 use bytes::Bytes;
 
 use crate::format::crc32;
-use crate::format::record::{DATE, RecordHeader};
+use crate::format::record::{DATE, RecordHeader, record_len};
 use crate::lsn::{Label, Lsn};
 
 /// One record of the log, verified.
@@ -86,6 +86,12 @@ impl StoredRecord {
     pub(crate) fn new(lsn: Lsn, header: &RecordHeader, mut bytes: Bytes) -> Self {
         let date = if header.dated { take_date(&mut bytes) } else { None };
         StoredRecord { lsn, label: header.label, codec: header.codec, bytes, date }
+    }
+
+    /// The distance from this record's LSN to that of the next record in its block.
+    pub(super) fn len_in_log(&self) -> u64 {
+        let date = if self.date.is_some() { DATE } else { 0 };
+        record_len((self.bytes.len() + date) as u64, self.label.is_some())
     }
 
     /// The record's label, if it was written with one.
