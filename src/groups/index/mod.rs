@@ -434,6 +434,7 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
 }
 
 pub(super) mod location;
+mod packed_terms;
 pub(super) mod run;
 pub(super) mod terms;
 #[cfg(test)]

@@ -3,6 +3,11 @@
 
 use thin_vec::ThinVec;
 
+use super::packed_terms::PackedRuns;
+
+/// This many runs are packed together.
+const PACK: usize = if cfg!(test) { 4 } else { 512 };
+
 /// The start of a run of consecutive entries with the same term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::groups) struct TermRun {
@@ -18,14 +23,68 @@ impl TermRun {
     }
 }
 
+/// Consecutive runs of entries with the same term.
+#[derive(Clone, Debug)]
+enum Runs {
+    One(TermRun),
+    Packed { first: u64, runs: Box<PackedRuns> },
+}
+
+impl Runs {
+    fn packed(runs: &[TermRun]) -> Runs {
+        let runs = Box::new(PackedRuns::of(runs));
+        Runs::Packed { first: runs.run(0).first, runs }
+    }
+
+    fn first(&self) -> u64 {
+        match self {
+            Runs::One(TermRun { first, .. }) | Runs::Packed { first, .. } => *first,
+        }
+    }
+
+    /// The term at `index`, which is not before the first run.
+    fn term(&self, index: u64) -> u64 {
+        match self {
+            Runs::One(run) => run.term,
+            Runs::Packed { runs, .. } => runs.run(runs.position(index)).term,
+        }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = TermRun> + '_ {
+        let len = match self {
+            Runs::One(_) => 1,
+            Runs::Packed { runs, .. } => runs.len(),
+        };
+        (0..len).map(move |n| match self {
+            Runs::One(run) => *run,
+            Runs::Packed { runs, .. } => runs.run(n),
+        })
+    }
+
+    /// Removes everything before `index`, which is not after the last run's end.
+    fn drop_below(&mut self, index: u64) {
+        match self {
+            Runs::One(run) => run.first = index.max(run.first),
+            Runs::Packed { first, .. } if index <= *first => {}
+            Runs::Packed { runs, .. } => {
+                let kept = (runs.position(index)..runs.len()).map(|n| runs.run(n));
+                let kept: Vec<TermRun> =
+                    kept.map(|run| TermRun { first: run.first.max(index), ..run }).collect();
+                *self = Runs::packed(&kept);
+            }
+        }
+    }
+}
+
 /// The first index and the term of each run of consecutive entries with the same term. The owner
 /// tracks the range of valid indexes and queries only within it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Terms {
     /// The newest run of entries with the same term, which is usually the only one. It is stored
     /// inline because every append reads it.
     last: Option<TermRun>,
-    earlier: ThinVec<TermRun>,
+    /// Packed runs, followed by fewer than [`PACK`] single ones.
+    earlier: ThinVec<Runs>,
 }
 
 impl Terms {
@@ -35,12 +94,35 @@ impl Terms {
         if self.last.is_none_or(|last| last.term != term)
             && let Some(before) = self.last.replace(TermRun { first: index, term })
         {
-            // The default growth would allocate four runs.
-            if self.earlier.is_empty() {
-                self.earlier.reserve_exact(1);
-            }
-            self.earlier.push(before);
+            self.push_earlier(before);
         }
+    }
+
+    #[inline(never)]
+    fn push_earlier(&mut self, run: TermRun) {
+        // The default growth would allocate four runs.
+        if self.earlier.is_empty() {
+            self.earlier.reserve_exact(1);
+        }
+        self.earlier.push(Runs::One(run));
+        if let Some(start) = self.earlier.len().checked_sub(PACK)
+            && let Some(Runs::One(_)) = self.earlier.get(start)
+        {
+            let runs: Vec<TermRun> = self.earlier.iter().skip(start).flat_map(Runs::iter).collect();
+            self.earlier.truncate(start);
+            self.earlier.push(Runs::packed(&runs));
+        }
+    }
+
+    fn pop_earlier(&mut self) -> Option<TermRun> {
+        let popped = self.earlier.pop()?;
+        let mut runs = popped.iter();
+        let mut last = runs.next()?;
+        for next in runs {
+            self.earlier.push(Runs::One(last));
+            last = next;
+        }
+        Some(last)
     }
 
     /// Sets the terms of the entries in `[first, end)` to these runs, the first of which begins at
@@ -67,8 +149,8 @@ impl Terms {
         if first <= index {
             return Some(term);
         }
-        let after = self.earlier.partition_point(|run| run.first <= index);
-        self.earlier.get(after.checked_sub(1)?).map(|run| run.term)
+        let after = self.earlier.partition_point(|runs| runs.first() <= index);
+        self.earlier.get(after.checked_sub(1)?).map(|runs| runs.term(index))
     }
 
     /// The term of the last entry.
@@ -79,19 +161,22 @@ impl Terms {
     /// Removes `index` and everything after it.
     pub(in crate::groups) fn cut_from(&mut self, index: u64) {
         while self.last.is_some_and(|run| run.first >= index) {
-            self.last = self.earlier.pop();
+            self.last = self.pop_earlier();
         }
     }
 
     /// Removes everything before `index`, which is in the range or right after its end.
     pub(in crate::groups) fn drop_below(&mut self, index: u64) {
-        let gone = self.runs().skip(1).take_while(|run| run.first <= index).count();
-        self.earlier.drain(..gone);
-        if self.earlier.is_empty() {
+        let Some(last) = &mut self.last else { return };
+        if last.first <= index {
+            last.first = index;
             self.earlier = ThinVec::new();
+            return;
         }
-        if let Some(run) = self.earlier.first_mut().or(self.last.as_mut()) {
-            run.first = index.max(run.first);
+        let gone = self.earlier.iter().skip(1).take_while(|runs| runs.first() <= index).count();
+        self.earlier.drain(..gone);
+        if let Some(runs) = self.earlier.first_mut() {
+            runs.drop_below(index);
         }
     }
 
@@ -101,7 +186,7 @@ impl Terms {
 
     /// The runs of entries with the same term.
     pub(in crate::groups) fn runs(&self) -> impl Iterator<Item = TermRun> + '_ {
-        self.earlier.iter().copied().chain(self.last)
+        self.earlier.iter().flat_map(Runs::iter).chain(self.last)
     }
 }
 
@@ -123,12 +208,17 @@ mod tests {
         assert_eq!(terms.runs().collect::<Vec<_>>(), TermRun::all(&[(1, 1), (4, 2), (9, 5), (12, 6)]));
     }
 
+    /// Terms wrap, so they also fall.
+    fn rises() -> impl Strategy<Value = u64> {
+        prop_oneof![8 => 0u64..3, 2 => 0u64..1000, 1 => any::<u64>()]
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
         fn runs_match_a_list_of_terms(
-            ops in proptest::collection::vec((0u8..4, 0u64..20, 0u64..3), 1..60),
+            ops in proptest::collection::vec((0u8..12, 0u64..40, rises()), 1..120),
         ) {
             let mut first = 1u64;
             let mut list: Vec<u64> = Vec::new();
@@ -136,12 +226,12 @@ mod tests {
             for (op, at, rise) in ops {
                 let end = first + list.len() as u64;
                 match op {
-                    0 | 1 => {
-                        let term = list.last().copied().unwrap_or(1) + rise / 2;
+                    0..10 => {
+                        let term = list.last().copied().unwrap_or(1).wrapping_add(rise);
                         terms.push(end, term);
                         list.push(term);
                     }
-                    2 => {
+                    10 => {
                         let cut = (first + at).min(end);
                         terms.cut_from(cut);
                         list.truncate((cut - first) as usize);
@@ -160,6 +250,7 @@ mod tests {
                     prop_assert_eq!(terms.get(first + i as u64), Some(*want));
                 }
                 prop_assert_eq!(terms.get(first - 1), None);
+                prop_assert_eq!(terms.runs().count(), list.chunk_by(|a, b| a == b).count());
             }
         }
     }
