@@ -133,7 +133,7 @@ pub use types::position::Position;
 pub use types::state::{EntryKind, State};
 
 // For the streams layer.
-pub(crate) use handles::retention_lookup::Cutoff;
+pub(crate) use handles::retention_lookup::Cutoffs;
 pub(crate) use purge::space::Sizes;
 pub(crate) use reserve::request::ReserveUse;
 pub(crate) use reserve::rule::Purpose;

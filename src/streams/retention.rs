@@ -11,13 +11,11 @@
 //! timestamp is still in the future, so one that was made under a slow clock has no effect after
 //! the clock is corrected.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::time::{Duration, SystemTime};
 
 use super::stream::Stream;
 use crate::groups::types::stream_owner::{METADATA, VALUE};
-use crate::groups::{Cutoff, GroupLog, Position, Result, Sizes};
+use crate::groups::{Cutoffs, GroupLog, Position, Result, Sizes};
 use crate::util::clock::{seconds, time_of};
 
 /// A stream gets at most this many clock marks (see `Mark`) per retention period, which bounds how
@@ -105,7 +103,8 @@ pub(super) struct Plan {
 pub(super) struct Planner<'a> {
     log: &'a GroupLog,
     now: SystemTime,
-    cutoffs: HashMap<Duration, Cutoff>,
+    /// `None` until a stream has a retention period.
+    cutoffs: Option<Cutoffs>,
     sizes: Sizes<'a>,
     has_marks: bool,
 }
@@ -113,7 +112,7 @@ pub(super) struct Planner<'a> {
 impl<'a> Planner<'a> {
     pub(super) fn new(log: &'a GroupLog) -> Self {
         let has_marks = !log.named_with_prefix(&[METADATA]).is_empty();
-        Planner { log, now: log.wal().now(), cutoffs: HashMap::new(), sizes: Sizes::of(log.wal()), has_marks }
+        Planner { log, now: log.wal().now(), cutoffs: None, sizes: Sizes::of(log.wal()), has_marks }
     }
 
     pub(super) fn plan(&mut self, stream: &Stream, keep: Keep) -> Result<Plan> {
@@ -141,10 +140,11 @@ impl<'a> Planner<'a> {
         };
         let group = stream.group();
         let stored = self.marks_of(stream);
-        let cutoff = match self.cutoffs.entry(period) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(Cutoff::at(self.log.wal(), time)?),
+        let cutoffs = match &mut self.cutoffs {
+            Some(cutoffs) => cutoffs,
+            none => none.insert(Cutoffs::of(self.log.wal())?),
         };
+        let cutoff = cutoffs.at(time)?;
         let expired =
             stored.iter().filter(|mark| time_of(mark.time).is_some_and(|time| cutoff.is_after(time)));
         let old_below = expired.map(|mark| mark.end).max().unwrap_or(0);

@@ -1,5 +1,8 @@
 //! Record timestamps, and lookup of records by time.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::Wal;
@@ -8,7 +11,48 @@ use crate::format::WITH_TIMES;
 use crate::lsn::Lsn;
 use crate::util::clock::{seconds, time_of};
 use crate::wal::inner::durable_end;
-use crate::wal::segment::Remains;
+use crate::wal::segment::{Remains, Segment};
+
+/// The timestamps of the log's segments, as they were when the index was made. It keeps the
+/// segments' files allocated.
+#[derive(Debug)]
+pub(crate) struct TimeIndex {
+    /// Oldest first.
+    segments: Vec<SegmentTimes>,
+    /// The results of the searches so far, by the segment's first LSN and the timestamp.
+    found: HashMap<(Lsn, u32), Option<Lsn>>,
+}
+
+#[derive(Debug)]
+struct SegmentTimes {
+    segment: Arc<Segment>,
+    end: Lsn,
+    /// 0 if it is unknown.
+    first: u32,
+    last: u32,
+    /// The highest `last` up to this segment. Unlike `last`, it never decreases along the log.
+    latest: u32,
+}
+
+impl TimeIndex {
+    /// See [`Wal::find_time`].
+    pub(crate) fn find(&mut self, time: SystemTime) -> Result<Option<Lsn>> {
+        let wanted = seconds(time);
+        let older = self.segments.partition_point(|times| times.latest < wanted);
+        for times in self.segments.iter().skip(older).filter(|times| times.last >= wanted) {
+            // All times up to the segment's first have the same result.
+            let wanted = if times.first == 0 || wanted <= times.first { 0 } else { wanted };
+            let found = match self.found.entry((times.segment.first_lsn(), wanted)) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(new) => *new.insert(times.segment.first_since(wanted, times.end)?),
+            };
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+}
 
 impl Wal {
     /// The first retained durable record written at or after `time`. Returns `None` if there is
@@ -24,14 +68,18 @@ impl Wal {
     /// # Errors
     /// [`Error::Corruption`] when a block header fails its checksum; [`Error::Io`].
     pub fn find_time(&self, time: SystemTime) -> Result<Option<Lsn>> {
+        self.time_index()?.find(time)
+    }
+
+    /// Prepares for many calls of [`Wal::find_time`], which has the same errors.
+    pub(crate) fn time_index(&self) -> Result<TimeIndex> {
         self.log.opener.check()?;
-        let wanted = seconds(time);
         let now = self.log.clock().now();
         let durable = self.log.durable_lsn();
         let known = |time: u32| Some(time).filter(|time| (1..=now).contains(time));
-        // Walk from newest to oldest. `found` is the oldest match so far, and `later` is the next
-        // known timestamp, which stands in for an unknown one.
-        let mut found = None;
+        // Walk from newest to oldest. `later` is the next known timestamp, which stands in for an
+        // unknown one.
+        let mut segments = Vec::new();
         let mut later = now;
         for segment in self.log.table().all().into_iter().rev() {
             let end = durable_end(&segment, durable);
@@ -39,13 +87,17 @@ impl Wal {
                 continue;
             }
             let (first, last) = segment.times(end)?;
-            if known(last).unwrap_or(later) >= wanted {
-                let wanted = if first == 0 { 0 } else { wanted };
-                found = segment.first_since(wanted, end)?.or(found);
-            }
+            let last = known(last).unwrap_or(later);
+            segments.push(SegmentTimes { segment, end, first, last, latest: 0 });
             later = known(first).unwrap_or(later);
         }
-        Ok(found)
+        segments.reverse();
+        let mut latest = 0;
+        for times in &mut segments {
+            latest = times.last.max(latest);
+            times.latest = latest;
+        }
+        Ok(TimeIndex { segments, found: HashMap::new() })
     }
 
     /// The time at which the durable record at `lsn` was written, to the second. A record that a

@@ -2,7 +2,7 @@
 
 pub(crate) mod backlog;
 pub(crate) mod backup;
-mod by_time;
+pub(crate) mod by_time;
 mod checkpoint;
 pub(crate) mod codec;
 pub(crate) mod commit;

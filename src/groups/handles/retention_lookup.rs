@@ -4,6 +4,7 @@
 //! retention of any group. Both err towards keeping more.
 
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 use super::group::Group;
@@ -12,6 +13,7 @@ use crate::groups::purge::space::Sizes;
 use crate::groups::store::read::is_unreadable;
 use crate::groups::types::error::{Error, Result};
 use crate::util::clock::seconds;
+use crate::wal::by_time::TimeIndex;
 use crate::{Error as LogError, Lsn, Wal};
 
 /// A timestamp is in the future if it is more than this far ahead of the clock. Entries that are
@@ -28,7 +30,7 @@ impl Group {
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::Log`] when the log is closed.
     pub fn find_time(&self, time: SystemTime) -> Result<Option<u64>> {
-        let cutoff = Cutoff::at(self.wal(), time)?;
+        let cutoff = Cutoffs::of(self.wal())?.at(time)?;
         let end = self.durable_end()?;
         if seconds(time) > seconds(cutoff.now) {
             return Ok(None);
@@ -91,6 +93,18 @@ impl Group {
     }
 }
 
+/// Resolves any number of times against the log, which it examines only once.
+#[derive(Debug)]
+pub(crate) struct Cutoffs {
+    now: SystemTime,
+    durable: Lsn,
+    /// `None` if a block header is unreadable.
+    index: Option<TimeIndex>,
+    /// The LSNs of each segment, and its last timestamp.
+    ends: Vec<(Range<Lsn>, u32)>,
+    future: Rc<[Range<Lsn>]>,
+}
+
 /// A time, resolved against the log once so that many groups can be searched for it.
 #[derive(Debug)]
 pub(crate) struct Cutoff {
@@ -99,7 +113,7 @@ pub(crate) struct Cutoff {
     /// Every block below this LSN was written before `time`.
     since: Lsn,
     /// The segments that end with a timestamp in the future.
-    future: Vec<Range<Lsn>>,
+    future: Rc<[Range<Lsn>]>,
 }
 
 /// An entry's age relative to a [`Cutoff`].
@@ -115,27 +129,38 @@ enum Age {
     Unknown,
 }
 
-impl Cutoff {
-    pub(crate) fn at(wal: &Wal, time: SystemTime) -> Result<Cutoff> {
+impl Cutoffs {
+    pub(crate) fn of(wal: &Wal) -> Result<Cutoffs> {
         wal.opener().check()?;
         let now = wal.now();
         let durable = wal.durable_lsn();
         let last_time = |id| wal.last_time_of(id);
         let ends: Vec<_> = wal.segments().iter().map(|s| (s.first_lsn..s.end_lsn, last_time(s.id))).collect();
-        let since = match wal.find_time(time) {
-            Ok(since) => since.unwrap_or(durable),
-            // A block header is unreadable. Fall back to whole segments.
-            Err(e) if is_unreadable(&e) => {
-                let is_known = |last: u32| (1..=seconds(now)).contains(&last);
-                let known = ends.iter().filter(|(_, last)| is_known(*last));
-                known.take_while(|(_, last)| *last < seconds(time)).last().map_or(Lsn::ZERO, |(s, _)| s.end)
-            }
-            Err(e) => return Err(e.into()),
+        let index = match wal.time_index() {
+            Err(e) if is_unreadable(&e) => None,
+            index => Some(index?),
         };
-        let future = ends.into_iter().filter(|(_, last)| *last > seconds(now + SLACK));
-        Ok(Cutoff { time, now, since, future: future.map(|(lsns, _)| lsns).collect() })
+        let future = ends.iter().filter(|(_, last)| *last > seconds(now + SLACK));
+        let future = future.map(|(lsns, _)| lsns.clone()).collect();
+        Ok(Cutoffs { now, durable, index, ends, future })
     }
 
+    pub(crate) fn at(&mut self, time: SystemTime) -> Result<Cutoff> {
+        let since = match self.index.as_mut().map(|index| index.find(time)) {
+            Some(Ok(since)) => since.unwrap_or(self.durable),
+            Some(Err(e)) if !is_unreadable(&e) => return Err(e.into()),
+            // A block header is unreadable. Fall back to whole segments.
+            Some(Err(_)) | None => {
+                let is_known = |last: u32| (1..=seconds(self.now)).contains(&last);
+                let known = self.ends.iter().filter(|(_, last)| is_known(*last));
+                known.take_while(|(_, last)| *last < seconds(time)).last().map_or(Lsn::ZERO, |(s, _)| s.end)
+            }
+        };
+        Ok(Cutoff { time, now: self.now, since, future: Rc::clone(&self.future) })
+    }
+}
+
+impl Cutoff {
     /// Whether a timestamp lies before the cutoff.
     pub(crate) fn is_after(&self, time: SystemTime) -> bool {
         seconds(time) < seconds(self.time)
