@@ -67,10 +67,10 @@ pub(super) struct First {
 
 impl First {
     fn read(file: &dyn File) -> std::io::Result<Self> {
-        let mut first = First { generation: [0; PAGE], header: [0; PAGE] };
-        read_full_at(file, &mut first.generation, 0)?;
-        read_full_at(file, &mut first.header, PAGE as u64)?;
-        Ok(first)
+        let mut pages = [[0; PAGE]; 2];
+        read_full_at(file, pages.as_flattened_mut(), 0)?;
+        let [generation, header] = pages;
+        Ok(First { generation, header })
     }
 
     /// Whether a file that begins with these two pages is one of a log's segments, or was about to

@@ -33,7 +33,9 @@
 //!   records over itself.
 //!
 //! A reopened log never appends to its old tail. The previously active segment is sealed after its
-//! last valid block, and new blocks go to another file.
+//! last valid block, and new blocks go to another file. That holds after a clean close too: the
+//! directory may have been copied since, and both copies would write different blocks under one
+//! segment id and salt, by which checksums and archives identify a segment's bytes.
 
 mod broken_chain;
 mod checkpoint;

@@ -183,6 +183,10 @@ pub(crate) fn load_footer(segment: &Segment, end: Lsn, read_mode: ReadMode) -> R
         return Ok(None);
     }
     let Ok(footer) = Footer::decode(&fixed, &segment.identity, segment.id(), end) else { return Ok(None) };
+    // A plain log has no summaries, so its footers have been read completely.
+    if footer.total_len() == FOOTER_HEADER as u64 && footer.head_crc == crc32(&[]) {
+        return Ok(Some(LoadedFooter { footer, summary: Summary::default() }));
+    }
     let file_len = segment.file.len().map_err(io("stat"))?;
     // The footer's checksum covers its length, but the file may have been truncated since.
     if at.saturating_add(footer.total_len()) > file_len {
