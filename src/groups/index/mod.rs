@@ -398,17 +398,18 @@ fn run_of(runs: &[Run], index: u64) -> Option<usize> {
 /// two agree. Implements [`Positions::adopt`].
 fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
     let array = Run::mapped(slice, from);
-    let start = run_of(runs, slice.first).unwrap_or(0);
+    // Begin one run early, because the adopted part may join that run.
+    let start = run_of(runs, slice.first).unwrap_or(0).saturating_sub(1);
     let stop = runs.partition_point(|run| run.first < array.end()).max(start);
-    let mut rest = runs.split_off(start.min(runs.len()));
-    let after = rest.split_off((stop - start).min(rest.len()));
-    for run in rest {
+    let covered: Vec<Run> = runs.drain(start..stop).collect();
+    let mut adopted: Vec<Run> = Vec::new();
+    for run in covered {
         let found = run.indexes_in(from).map(|own| own.start.max(array.first)..own.end.min(array.end()));
         let Some(Range { start: lo, end: hi }) = found.filter(|both| !both.is_empty()) else {
-            runs.push(run);
+            adopted.push(run);
             continue;
         };
-        runs.extend(run.part(0, lo));
+        adopted.extend(run.part(0, lo));
         match array.part(lo, hi).filter(|_| run.is_confirmed_by(&array, lo, hi)) {
             Some(mut mapped) => {
                 if (lo, hi) == (run.first, run.end()) {
@@ -416,15 +417,15 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
                 }
                 // Merge `mapped` into the previous run, if the two are adjacent in the same
                 // position array.
-                if !runs.last_mut().is_some_and(|before| before.join(&mapped)) {
-                    runs.push(mapped);
+                if !adopted.last_mut().is_some_and(|before| before.join(&mapped)) {
+                    adopted.push(mapped);
                 }
             }
-            None => runs.extend(run.part(lo, hi)),
+            None => adopted.extend(run.part(lo, hi)),
         }
-        runs.extend(run.part(hi, u64::MAX));
+        adopted.extend(run.part(hi, u64::MAX));
     }
-    runs.extend(after);
+    drop(runs.splice(start..start, adopted));
     // Give trimmed runs the summary's total size, from which their own is estimated. Check the
     // array first, because entries relocated since may form a different run with the same indexes.
     let first = runs.partition_point(|run| run.first < slice.first);

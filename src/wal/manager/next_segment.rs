@@ -338,8 +338,9 @@ impl SegmentManager {
 
     /// The total capacity of the oversized segments, including those without a durable block.
     fn oversized_len(&self) -> u64 {
-        let segments = self.table.all().into_iter().chain(self.preallocator.segments());
-        segments.filter(|segment| self.is_oversized(segment)).map(|segment| segment.generation.capacity).sum()
+        let len =
+            |segment: &Arc<Segment>| if self.is_oversized(segment) { segment.generation.capacity } else { 0 };
+        self.table.sum(len) + self.preallocator.segments().iter().map(len).sum::<u64>()
     }
 
     /// Larger segments can need a larger reserve, which must not take much of a small volume.

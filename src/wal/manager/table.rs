@@ -204,6 +204,11 @@ impl SegmentTable {
         self.segments.read().iter().map(size).max().unwrap_or(0)
     }
 
+    /// Adds up a property of all segments. `of` runs under the table's lock.
+    pub(super) fn sum(&self, of: impl Fn(&Arc<Segment>) -> u64) -> u64 {
+        self.segments.read().iter().map(of).sum()
+    }
+
     /// The newest sealed segment.
     pub(super) fn newest_sealed(&self) -> Option<SegmentId> {
         self.segments.read().iter().rfind(|segment| segment.end().is_some()).map(|segment| segment.id())
