@@ -131,6 +131,9 @@ pub(crate) const SEGMENT_SIZE: u64 = 64 << 20;
 /// The default block alignment.
 pub(crate) const BLOCK_ALIGN: u32 = 4096;
 
+const MAX_STAGED: u64 = 1 << 50;
+const MAX_SYNC_DELAY: Duration = Duration::from_secs(1 << 30);
+
 impl Options {
     /// The defaults: segments of up to 64 MiB, blocks at multiples of 4096, records up to 1 GiB.
     #[must_use]
@@ -625,13 +628,17 @@ impl Options {
                 ));
             }
         };
-        let max_staged = self.max_staged.max(align_up(1, align));
-        let options = Options { max_staged, keys: self.keys.for_one_log(), ..self.clone() };
+        // These bounds keep all sums in range, and are as good as no limit.
+        let max_staged = self.max_staged.clamp(align_up(1, align), MAX_STAGED);
+        let first_size = self.first_size.min(*SEGMENT_SIZES.end());
+        let sync_every = self.sync_every.min(MAX_SYNC_DELAY);
+        let options =
+            Options { max_staged, first_size, sync_every, keys: self.keys.for_one_log(), ..self.clone() };
         let block_compression = match self.compression {
             Compression::WhenFaster if self.is_encrypted() => Compression::Never,
             chosen => chosen,
         };
-        let most_rewritten = align_up(self.max_staged.max(MIN_RESERVE_BYTES) + PAGE as u64, align);
+        let most_rewritten = align_up(max_staged.max(MIN_RESERVE_BYTES) + PAGE as u64, align);
         Ok(Checked {
             kind,
             block_compression,

@@ -355,7 +355,8 @@ impl NodeConfig {
     }
 
     pub(super) fn election_ticks(&self) -> u64 {
-        self.raft.election_tick as u64
+        // Callers add multiples of it to the current tick.
+        (self.raft.election_tick as u64).min(u32::MAX.into())
     }
 
     pub(super) fn ticks_until_stuck(&self) -> usize {
