@@ -434,8 +434,8 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
         .for_each(|run| run.copy_size_from(&array));
 }
 
+mod column;
 pub(super) mod location;
-mod packed_terms;
 pub(super) mod run;
 pub(super) mod terms;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use thin_vec::ThinVec;
 
-use super::packed_terms::PackedRuns;
+use super::column::Column;
 
 /// This many runs are packed together.
 const PACK: usize = if cfg!(test) { 4 } else { 512 };
@@ -23,7 +23,53 @@ impl TermRun {
     }
 }
 
-/// Consecutive runs of entries with the same term.
+/// Consecutive runs of entries with the same term. There is at least one.
+///
+/// A stream stores offsets as terms, so each record with several messages is a run of its own. Its
+/// indexes and terms then rise by steps of similar size, and only the deviations need memory: none
+/// if all records have equally many messages, and usually two or three bytes per record otherwise.
+#[derive(Clone, Debug)]
+struct PackedRuns {
+    len: usize,
+    firsts: Column,
+    terms: Column,
+}
+
+impl PackedRuns {
+    fn of(runs: &[TermRun]) -> PackedRuns {
+        debug_assert!(!runs.is_empty());
+        PackedRuns {
+            len: runs.len(),
+            firsts: Column::of(runs.iter().map(|run| run.first)),
+            terms: Column::of(runs.iter().map(|run| run.term)),
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.len
+    }
+
+    fn run(&self, n: usize) -> TermRun {
+        TermRun { first: self.firsts.get(n), term: self.terms.get(n) }
+    }
+
+    /// The number of the last run that begins at or before `index`; 0 if none does.
+    fn position(&self, index: u64) -> usize {
+        let mut lo = 0;
+        let mut hi = self.len;
+        while hi - lo > 1 {
+            let middle = lo + (hi - lo) / 2;
+            if self.firsts.get(middle) <= index {
+                lo = middle;
+            } else {
+                hi = middle;
+            }
+        }
+        lo
+    }
+}
+
+/// One run, or several in their compact form.
 #[derive(Clone, Debug)]
 enum Runs {
     One(TermRun),
