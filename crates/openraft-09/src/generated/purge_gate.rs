@@ -51,10 +51,29 @@ impl PurgeGate {
                     return index < state.covered;
                 }
                 let (send, receive) = oneshot::channel();
+                // Discard the waits that were dropped.
+                state.waiters.retain(|waiter| !waiter.is_canceled());
                 state.waiters.push(send);
                 receive
             };
             let (Ok(()) | Err(oneshot::Canceled)) = changed.await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn dropped_waits_do_not_pile_up() {
+        let gate = PurgeGate::default();
+        for _ in 0..100 {
+            assert!(pin!(gate.wait(1)).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        }
+        assert_eq!(gate.0.lock().waiters.len(), 1);
     }
 }
