@@ -176,6 +176,7 @@ impl Host {
         let lock = removed.map_err(|e| Error::failed(group, e))??;
         self.runtime.unregister(group);
         context.inventory.remove(group);
+        context.set_diverged(group, None);
         drop(lock);
         context.sync_inventory().await.ok();
         Ok(())

@@ -3,6 +3,7 @@
 mod apply_isolation;
 pub(crate) mod byte_budget;
 mod disk_space;
+mod diverged_replicas;
 pub(crate) mod invitations;
 pub(crate) mod limits;
 pub(crate) mod log_usage;
@@ -27,6 +28,7 @@ use tokio::time::sleep;
 use self::apply_isolation::ApplyIsolation;
 use self::byte_budget::ByteBudget;
 use self::disk_space::DiskSpace;
+use self::diverged_replicas::DivergedReplicas;
 use self::invitations::Invitations;
 use self::log_usage::LogUsage;
 use self::settings::Settings;
@@ -63,6 +65,7 @@ pub(crate) struct Context {
     pub(crate) directories: Directories,
     pub(crate) incarnations: Incarnations,
     pub(crate) inventory: Inventory,
+    pub(crate) diverged: DivergedReplicas,
     pub(crate) set_aside: SetAsideLogs,
     pub(crate) invitations: Invitations,
     pub(crate) metrics: Metrics,
@@ -129,6 +132,7 @@ impl Context {
             incarnations,
             balancer: Arc::new(Balancer::new(inventory.is_drained())),
             inventory,
+            diverged: DivergedReplicas::load(disk)?,
             set_aside,
             invitations: Invitations::default(),
             log_usage: Arc::default(),
@@ -176,7 +180,14 @@ impl Context {
         })
     }
 
-    /// Also writes the inventory.
+    /// Records the index at which a replica has diverged, or that it has not.
+    pub(crate) fn set_diverged(&self, group: u64, index: Option<u64>) {
+        if self.diverged.set(group, index) {
+            self.sync_identity_soon();
+        }
+    }
+
+    /// Also writes the inventory and the diverged replicas.
     pub(crate) fn sync_identity_soon(&self) {
         self.identity_changed.notify_one();
     }
@@ -211,13 +222,14 @@ impl Context {
         }
     }
 
-    /// Like [`Context::sync_identity`]. No peer waits for this file, so it is written separately.
+    /// Like [`Context::sync_identity`]. No peer waits for the inventory or the list of diverged
+    /// replicas, so they are written separately.
     pub(crate) async fn sync_inventory(self: &Arc<Self>) -> Result<(), IdentityError> {
-        if self.inventory.is_synced() {
+        if self.inventory.is_synced() && self.diverged.is_synced() {
             return Ok(());
         }
         let this = Arc::clone(self);
-        self.tasks.block(move || this.inventory.sync()).await?.inspect_err(|why| {
+        self.tasks.block(move || this.inventory.sync().and(this.diverged.sync())).await?.inspect_err(|why| {
             self.troubles.record(TroubleReason::Storage, why);
             self.sync_identity_soon();
         })
@@ -225,7 +237,8 @@ impl Context {
 
     /// Writes the changes that were left to the background. Blocks.
     pub(crate) fn flush_identity(&self) {
-        if let Err(why) = self.directories.sync().and(self.incarnations.sync()).and(self.inventory.sync()) {
+        let identity = self.directories.sync().and(self.incarnations.sync());
+        if let Err(why) = identity.and(self.inventory.sync()).and(self.diverged.sync()) {
             self.troubles.record(TroubleReason::Storage, why);
         }
     }
@@ -235,6 +248,7 @@ impl Context {
         self.directories.close();
         self.incarnations.close();
         self.inventory.close();
+        self.diverged.close();
     }
 
     #[cfg(test)]

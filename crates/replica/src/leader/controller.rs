@@ -133,7 +133,7 @@ impl Controller {
     }
 
     /// Starts a digest comparison if one is due and the log has grown since the last. It starts one
-    /// at once if a diverged peer has restarted, because that peer has forgotten its verdict.
+    /// at once if a diverged peer has restarted, because that may have corrected its state.
     pub(crate) fn compare_digests(&mut self, group: &mut LedGroup<'_>) {
         let settings = &group.network.context().settings;
         let Comparison { tick, index } = self.last_comparison;

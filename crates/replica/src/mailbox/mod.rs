@@ -414,9 +414,11 @@ impl Mailbox {
         self.last_index.store(index, Ordering::Relaxed);
     }
 
+    /// Also stores the verdict for the next start.
     pub(crate) fn set_diverged_at(&self, index: Option<u64>) {
-        let index = index.unwrap_or(0);
-        if self.diverged_at.swap(index, Ordering::AcqRel) != index {
+        let number = index.unwrap_or(0);
+        if self.diverged_at.swap(number, Ordering::AcqRel) != number {
+            self.context().set_diverged(self.group, index);
             self.state_changed.notify_waiters();
         }
     }

@@ -64,22 +64,30 @@ impl Digests {
     }
 
     /// Updates `results`, each member's outcome in its latest comparison of digests. A member
-    /// differs if its digest is not that of the majority. If digests differ and there is no
+    /// differs if its digest is not that of the majority. A majority of three or more `voters` is
+    /// enough after a wait, because a learner may be down for long. If digests differ and there is no
     /// majority, it is unknown which is right, so all members that reported count as diverged.
     ///
     /// Such a tie leaves out the members that a majority has judged. Otherwise it would acquit an
     /// outvoted member, and accuse a correct one, whenever a third is down.
-    pub(crate) fn evaluate(&mut self, members: &[u64], now: u64) {
+    pub(crate) fn evaluate(&mut self, members: &[u64], voters: impl Fn() -> Vec<u64>, now: u64) {
         self.results.retain(|member, _| members.contains(member));
         for (&index, round) in &self.rounds {
             let reported = || round.digests.iter().filter(|(member, _)| members.contains(member));
-            let majority = round.majority(members);
+            let has_waited = now >= round.started + TIE_TICKS;
+            let mut majority = round.majority(members);
+            if majority.is_none() && has_waited && round.digests.len() > 2 {
+                let voters = voters();
+                if voters.len() >= 3 {
+                    majority = round.majority(&voters);
+                }
+            }
             let is_tie = || {
                 let is_open = |member| !self.results.get(member).is_some_and(|it| it.outweighs_tie_at(index));
                 let mut digests = reported().filter(|(member, _)| is_open(*member)).map(|(_, digest)| digest);
                 digests.next().is_some_and(|first| digests.any(|other| other != first))
             };
-            if majority.is_none() && (now < round.started + TIE_TICKS || !is_tie()) {
+            if majority.is_none() && (!has_waited || !is_tie()) {
                 continue;
             }
             for (member, digest) in reported() {
@@ -125,7 +133,7 @@ mod tests {
         let mut digests = Digests::default();
         let mut report = |member, index, digest, now| {
             digests.record(member, index, digest, now);
-            digests.evaluate(&[1, 2, 3], now);
+            digests.evaluate(&[1, 2, 3], || vec![1, 2, 3], now);
             digests.diverged().collect::<Vec<_>>()
         };
         assert_eq!(report(1, 10, 7, 0), []);
@@ -138,11 +146,21 @@ mod tests {
     }
 
     #[test]
+    fn a_learner_that_is_down_causes_no_tie() {
+        let mut digests = Digests::default();
+        for (member, digest) in [(1, 7), (2, 7), (3, 8)] {
+            digests.record(member, 10, digest, 0);
+        }
+        digests.evaluate(&[1, 2, 3, 4], || vec![1, 2, 3], TIE_TICKS);
+        assert_eq!((digests.diverged().count(), digests.outvoted_at(3)), (1, Some(10)));
+    }
+
+    #[test]
     fn a_tie_neither_acquits_an_outvoted_member_nor_accuses_its_opponent() {
         let mut digests = Digests::default();
         let mut compare = |index, reports: &[(u64, u64)]| {
             reports.iter().for_each(|(member, digest)| digests.record(*member, index, *digest, 0));
-            digests.evaluate(&[1, 2, 3], TIE_TICKS);
+            digests.evaluate(&[1, 2, 3], || vec![1, 2, 3], TIE_TICKS);
             (digests.diverged().map(|(member, _)| member).collect::<Vec<_>>(), digests.outvoted_at(1))
         };
         assert_eq!(compare(10, &[(1, 8), (2, 7), (3, 7)]), (vec![1], Some(10)));

@@ -189,6 +189,7 @@ impl Member {
         member.set_metadata(metadata);
         member.update_membership();
         member.check_rollback();
+        member.recall_verdict();
         member.campaign_if_alone();
         member
     }
@@ -412,7 +413,8 @@ impl Member {
     fn compare_digests(&mut self) {
         let Some(digests) = &mut self.digests else { return };
         let before: Vec<_> = digests.diverged().map(|(member, _)| member).collect();
-        digests.evaluate(&[self.peers.ids(), &[self.node.id()]].concat(), self.now);
+        let voters = || self.node.conf_state().voters;
+        digests.evaluate(&[self.peers.ids(), &[self.node.id()]].concat(), voters, self.now);
         for (member, index) in digests.diverged().filter(|(member, _)| !before.contains(member)) {
             event!(error, "state diverged", group = self.node.group(), peer = member, index = index);
             let problem =

@@ -97,6 +97,17 @@ impl Member {
         self.digests.as_ref()?.outvoted_at(member)
     }
 
+    /// Takes over the verdict from before the start. An empty replica gets its state from a peer.
+    pub(super) fn recall_verdict(&mut self) {
+        let group = self.node.group();
+        let Some(index) = self.context().diverged.get(group) else { return };
+        if self.node.last_index() == 0 || self.digests.is_none() {
+            return self.context().set_diverged(group, None);
+        }
+        self.record_outvoted(self.node.id(), index);
+        self.mailbox.set_diverged_at(Some(index));
+    }
+
     pub(super) fn record_outvoted(&mut self, member: u64, index: u64) {
         if let Some(digests) = &mut self.digests {
             digests.record_outvoted(member, index);
@@ -123,7 +134,7 @@ impl Member {
             self.mailbox.troubles().record(TroubleReason::SnapshotWithheld { member: receiver }, format_args!(
                 "the snapshot for member {receiver} is withheld, because this member's state has diverged. Another \
                  voter that is up to date must send it: start one, or promote a learner. If no other copy is left, \
-                 restart this member to accept its state"
+                 accept its state: stop its host, and delete the file `replica/diverged`"
             ));
         }
         is_diverged

@@ -240,14 +240,43 @@ async fn assert_soon_diverged(cluster: &Cluster<Sum>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_group_judges_a_diverged_member_again_when_it_restarts() {
+async fn a_diverged_member_serves_again_when_a_restart_has_corrected_its_state() {
+    let mut cluster = with_faulty_follower(|| HostOptions::new().digest_interval(SOON)).await;
+    cluster.replica(1).propose(UNLUCKY).await.unwrap();
+    status_with(cluster.replica(3), TroubleReason::Diverged { member: 3 }).await;
+    sleep(2 * SOON).await;
+    // It has no snapshot of its wrong state, and applies the command again.
+    for _ in 0..2 {
+        let disk = cluster.kill(3, CrashStyle::KeepAll);
+        cluster.start_with(3, disk, Sum::default()).await.unwrap();
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(cluster.replica(3).read(|state| state.sum).await.unwrap(), UNLUCKY);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_diverged_member_keeps_its_verdict_while_no_majority_can_repeat_it() {
     let mut cluster = diverged().await;
     sleep(SOON).await;
-    let disk = cluster.kill(3, CrashStyle::KeepAll);
-    cluster.start_with(3, disk, Sum::default()).await.unwrap();
-    // It has loaded a snapshot of its wrong state, and replays no comparison.
-    assert_soon_diverged(&cluster).await;
+    let [one, _, three] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::Chaos(id)));
+    cluster.start_with(3, three, Sum::default()).await.unwrap();
+    assert_diverged(cluster.replica(3).read_within(Duration::MAX, |state| state.sum).await);
+    cluster.start_with(1, one, Sum::default()).await.unwrap();
+    cluster.replica(1).propose(0).await.unwrap();
+    sleep(3 * SOON).await;
+    assert_diverged(cluster.replica(3).read(|state| state.sum).await);
+    assert!(cluster.replica(1).is_leader());
 
+    // The operator accepts its state.
+    let three = cluster.kill(3, CrashStyle::KeepAll);
+    three.take("replica/diverged").unwrap();
+    cluster.start_with(3, three, Sum::default()).await.unwrap();
+    assert_eq!(cluster.replica(3).read(|state| state.sum).await.unwrap(), UNLUCKY + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_diverged_member_that_is_emptied_serves_again() {
+    let mut cluster = diverged().await;
     cluster.servers.remove(&3);
     cluster.start_with(3, SimDisk::new(), Sum::default()).await.unwrap();
     cluster.replica(3).read(|_| ()).await.unwrap();

@@ -365,7 +365,7 @@ async fn trim_lost_messages(process: &'static Process, group: &'static Incarnati
 }
 
 /// Acts for a leader that says that it withholds a snapshot, if no other voter can ever send one:
-/// promotes a learner, or else restarts the leader.
+/// promotes a learner, or else accepts the leader's state.
 async fn relieve_diverged_last_copy(
     world: &'static World,
     process: &'static Process,
@@ -393,7 +393,12 @@ async fn relieve_diverged_last_copy(
                 .await
                 .then_some(())?;
         }
-        None => world.restart(world.server(id)),
+        None => {
+            let server = world.server(id);
+            server.stop(Death::Kill);
+            server.volume().disk.take("replica/diverged");
+            world.restart(server);
+        }
     }
     Some(())
 }
