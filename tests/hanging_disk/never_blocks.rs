@@ -558,10 +558,11 @@ mod raft {
         log
     }
 
-    /// Fills the staging buffer with unrelated records.
-    fn fill_with_records(log: &RaftLog) {
+    /// Fills the staging buffer with unrelated records, once a sync hangs. That may be the sync of
+    /// a node's commit index, which keeps the first record staged.
+    fn fill_with_records(log: &RaftLog, gate: &Gate) {
         drop(raw_records::submit(log.wal(), &one(0)).unwrap());
-        until(|| log.wal().stats().staged_bytes == 0);
+        gate.await_hanging(1);
         while raw_records::try_submit(log.wal(), &one(1)).unwrap().is_some() {}
     }
 
@@ -571,7 +572,7 @@ mod raft {
         let log = open(disk);
         let gate_guard = gate_guard; // dropped before the log, which closes
         gate_guard.0.close("fdatasync", ".seg");
-        fill_with_records(&log);
+        fill_with_records(&log, &gate_guard.0);
         let mut batch = log.batch();
         let entry = Entry { index: 1, term: 1, data: vec![0; 1000].into(), ..Entry::default() };
         batch.append(1, &[entry]).unwrap();
@@ -617,7 +618,7 @@ mod raft {
         drop(node.wait_durable().unwrap());
         assert_eq!(node.in_flight(), 0);
         gate_guard.0.close("fdatasync", ".seg");
-        fill_with_records(&log);
+        fill_with_records(&log, &gate_guard.0);
         let wakes = Arc::new(WakeCounter::default());
         node.set_waker(&Waker::from(Arc::clone(&wakes)));
         let sent = with_timeout(move || {
@@ -656,7 +657,7 @@ mod raft {
         let gate_guard = gate_guard; // dropped before the log, which closes
         let mut node = leader(&log, 1);
         gate_guard.0.close("fdatasync", ".seg");
-        fill_with_records(&log);
+        fill_with_records(&log, &gate_guard.0);
         let wakes = Arc::new(WakeCounter::default());
         node.set_waker(&Waker::from(Arc::clone(&wakes)));
         let proposal = node.propose(vec![1; 1000], Duration::from_secs(60)).unwrap();
@@ -691,7 +692,7 @@ mod raft {
         let gate_guard = gate_guard; // dropped before the log, which closes
         let mut node = leader(&log, 1);
         gate_guard.0.close("fdatasync", ".seg");
-        fill_with_records(&log);
+        fill_with_records(&log, &gate_guard.0);
         let _proposal = node.propose(vec![1; 1000], Duration::from_secs(60)).unwrap();
         let driven = in_background(move || drop(node.drive().unwrap()));
         assert!(driven.recv_timeout(Duration::from_millis(300)).is_err(), "drive did not block");
