@@ -40,7 +40,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let streams = (kind == Kind::Groups).then(|| Streams::of(&log, Lsn::new(from))).flatten();
     let mut health = Health::Good;
     let mut seeks_oldest = args.from.is_none();
-    let bar = style::bar_beside_output(log.segments().len() as u64, "segments");
+    let bar = style::bar(log.segments().len() as u64, "segments");
     for segment in log.segments() {
         bar.inc(1);
         if !output::flush() {

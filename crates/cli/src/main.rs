@@ -35,6 +35,7 @@ mod new_log;
 mod open_log_view;
 mod output;
 mod phrases;
+mod progress;
 mod purge;
 mod record_display;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
@@ -229,6 +230,7 @@ fn status(result: Result<Health, Failure>) -> u8 {
 }
 
 fn run(args: &Args) -> Result<Health, Failure> {
+    progress::start();
     keys::load(&args.key_file)?;
     let format = if args.json { Format::Json } else { Format::Text };
     match &args.command {

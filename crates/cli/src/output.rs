@@ -9,11 +9,12 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::failure::Failure;
+use crate::progress::{self, Write};
 
 /// The exit status that a shell reports for a broken pipe: 128 + SIGPIPE.
 const READER_GONE: u8 = 141;
@@ -54,7 +55,14 @@ impl Output {
             return;
         }
         let mut out = io::stdout().lock();
-        self.error = out.write_all(&buffer).and_then(|()| out.flush()).err();
+        let kind = if out.is_terminal() {
+            Write::Terminal
+        } else if buffer.len() < BUFFER_SIZE {
+            Write::Redirected
+        } else {
+            Write::Bulk
+        };
+        self.error = progress::suspend(kind, || out.write_all(&buffer).and_then(|()| out.flush())).err();
     }
 }
 
@@ -105,6 +113,7 @@ fn reader_has_gone() -> bool {
 
 /// Flushes the buffer. Returns the command's exit status, or a failure status if output was lost.
 pub(crate) fn finish(status: u8) -> u8 {
+    progress::stop();
     let mut output = output();
     output.write();
     match &output.error {
@@ -120,7 +129,8 @@ pub(crate) fn finish(status: u8) -> u8 {
 /// Prints a problem to standard error. A write error is ignored, because there is nowhere to report
 /// it.
 pub(crate) fn warn(problem: &dyn fmt::Display) {
-    drop(io::stderr().write_all(format!("seawall: {problem}\n").as_bytes()));
+    let text = format!("seawall: {problem}\n");
+    drop(progress::suspend(Write::Terminal, || io::stderr().write_all(text.as_bytes())));
 }
 
 /// Writes a file, and removes it again if the write fails.

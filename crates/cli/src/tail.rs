@@ -12,7 +12,7 @@ use crate::output::{self, Format, say};
 use crate::record_display::{DisplayRecord, Filter, Selection};
 use crate::space_usage::{self, Kind};
 use crate::stream_display::Streams;
-use crate::{dump, keys, open_log_view};
+use crate::{dump, keys, open_log_view, progress};
 
 /// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether
 /// they are durable.
@@ -48,6 +48,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let args = &Args { dir: args.dir.clone(), filter: args.filter.for_log(&args.dir)?, ..*args };
     let end = open_log_view::read(&args.dir, |log| whole(log).map(end), |_| false)?;
     let selection = open_log_view::read(&args.dir, |log| args.filter.select(log), |_| false)?;
+    progress::stop();
     let mut at = Progress { next: args.from.map_or(end, Lsn::new), is_behind: false };
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut is_doubtful = false;

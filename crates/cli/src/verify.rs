@@ -199,7 +199,7 @@ pub(crate) fn verify_disk(disk: &Arc<dyn Disk>, format: Format) -> Result<Verifi
     if format == Format::Json {
         return verify(disk, |_| {});
     }
-    let bar = style::late_bytes("verifying");
+    let bar = style::byte_bar("verifying");
     let found = verify(disk, |at| {
         bar.set_length(at.total);
         bar.set_position(at.done);

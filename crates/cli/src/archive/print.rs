@@ -118,7 +118,7 @@ pub(crate) fn with_progress<T>(
     if format == Format::Json {
         return work(&mut |_| {});
     }
-    let bar = style::late_bytes(label);
+    let bar = style::byte_bar(label);
     let result = work(&mut |at| {
         bar.set_length(at.total);
         bar.set_position(at.done);

@@ -22,6 +22,7 @@ pub(super) fn deferred<T>(work: impl FnOnce() -> Result<T, Failure>) -> Result<T
     }
     let result = work();
     let Some(signal) = received() else { return result };
+    crate::progress::stop();
     signal_hook::low_level::emulate_default_handler(signal)?;
     Err(Failure::Undone("interrupted".to_owned()))
 }

@@ -98,7 +98,7 @@ fn measure(args: &Args, format: Format) -> Result<Health, Failure> {
         for row in &mut rows {
             row.time += row.load.run(turn, &mut row.latencies)?;
         }
-        interrupt::check().inspect_err(|_| bar.finish_and_clear())?;
+        interrupt::check()?;
         bar.inc(1);
     }
     bar.finish_and_clear();

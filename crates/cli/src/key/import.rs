@@ -27,6 +27,8 @@ pub(crate) struct Args {
 
 fn read(source: &Path) -> std::io::Result<Vec<u8>> {
     let reader: Box<dyn Read> = if source == Path::new("-") {
+        // The user may be typing the key.
+        crate::progress::stop();
         Box::new(std::io::stdin())
     } else {
         Box::new(std::fs::File::open(source)?)

@@ -39,6 +39,8 @@ mod output;
 mod permissions;
 #[cfg(all(feature = "raft-protobuf", unix))]
 mod printed_commands;
+#[cfg(all(feature = "encryption", target_os = "linux"))]
+mod progress;
 #[cfg(feature = "raft-protobuf")]
 mod purge;
 #[cfg(feature = "raft-protobuf")]
