@@ -18,6 +18,7 @@ mod decode_raft_state;
 mod plan;
 mod print;
 mod read_only_files;
+mod read_order;
 mod rejection_reasons;
 mod scan_entries;
 mod source;

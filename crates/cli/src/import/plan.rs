@@ -19,11 +19,10 @@ use super::args::{Args, Given, Key, given};
 use super::carry_keys::KeyPlan;
 use super::decode_raft_state::{self, Stored};
 use super::rejection_reasons::Reason;
-use super::scan_entries::{Log, Stop};
+use super::scan_entries::{Log, scan};
 use super::source::Source;
 use crate::failure::Failure;
 use crate::new_log::write_and_verify_groups::{Boundary, NewGroup};
-use crate::style;
 
 /// The groups to import, and those that cannot be.
 #[derive(Debug)]
@@ -57,19 +56,19 @@ impl Plan {
         }
         ids.retain(|id| args.log_keys_from != Some(*id));
         let mut plan = Plan { groups: Vec::new(), left: Vec::new(), largest: 0, keys: KeyPlan::default() };
-        let bar = style::bar(ids.len() as u64, "groups read");
+        // The entries of a group without a HardState are not needed, and may be of another type.
+        let has_hard_state = |id: &u64| value(source, *id, args.hard_state_key.as_ref()).is_some();
+        let mut logs = scan(source, &ids.iter().copied().filter(has_hard_state).collect::<Vec<_>>())?;
         for id in ids {
-            match plan_group(source, args, id) {
+            let log = logs.remove(&id).unwrap_or(Err(Reason::NoHardState));
+            match log.and_then(|log| plan_group(source, args, id, log)) {
                 Ok((group, largest)) => {
                     plan.groups.push(group);
                     plan.largest = plan.largest.max(largest);
                 }
-                Err(Stop::Group(reason)) => plan.left.push((id, reason)),
-                Err(Stop::All(failure)) => return Err(failure),
+                Err(reason) => plan.left.push((id, reason)),
             }
-            bar.inc(1);
         }
-        bar.finish_and_clear();
         plan.keys = KeyPlan::of(source, args, plan.groups.iter().map(|group| group.id))?;
         Ok(plan)
     }
@@ -87,19 +86,18 @@ fn check_named(args: &Args, ids: &[u64]) -> Result<(), Failure> {
     }
 }
 
+fn value(source: &Source, group: u64, key: Option<&Key>) -> Option<Vec<u8>> {
+    source.value(group, &key?.0)
+}
+
 /// Plans the import of group `id`. Also returns the length of its largest entry.
-fn plan_group(source: &Source, args: &Args, id: u64) -> Result<(NewGroup, usize), Stop> {
-    let value = |key: &Option<Key>| key.as_ref().and_then(|key| source.value(id, &key.0));
-    let hard = value(&args.hard_state_key);
-    if hard.is_none() {
-        return Err(Reason::NoHardState.into());
-    }
+fn plan_group(source: &Source, args: &Args, id: u64, log: Log) -> Result<(NewGroup, usize), Reason> {
     let found = InSource {
-        log: Log::read(source, id)?,
-        hard,
-        truncated: value(&args.truncated_state_key),
-        members: value(&args.conf_state_key),
-        snapshot: value(&args.snapshot_key),
+        log,
+        hard: value(source, id, args.hard_state_key.as_ref()),
+        truncated: value(source, id, args.truncated_state_key.as_ref()),
+        members: value(source, id, args.conf_state_key.as_ref()),
+        snapshot: value(source, id, args.snapshot_key.as_ref()),
     };
     Ok((plan_from(id, args, &found)?, found.log.largest))
 }

@@ -1,4 +1,6 @@
-//! Scans one group's entries for the terms, configuration changes and sizes that the plan needs.
+//! Scans the groups' entries for the terms, configuration changes and sizes that the plan needs.
+
+use std::collections::BTreeMap;
 
 use raft::eraftpb::{Entry, EntryType};
 
@@ -6,11 +8,12 @@ use super::decode_raft_state::known;
 use super::rejection_reasons::Reason;
 use super::source::{Source, Span, Unread};
 use crate::failure::Failure;
-use crate::new_log::write_and_verify_groups::Boundary;
+use crate::new_log::write_and_verify_groups::{Boundary, GroupSource as _, Run};
+use crate::style;
 
 /// Why a group was not read to its end.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Stop {
+enum Stop {
     /// The group cannot be imported.
     Group(Reason),
     /// Nothing can be imported.
@@ -45,16 +48,35 @@ pub(super) struct Log {
     pub(super) largest: usize,
 }
 
+/// Summarizes the entries of each of these groups, or tells why the group cannot be imported.
+pub(super) fn scan(source: &Source, groups: &[u64]) -> Result<BTreeMap<u64, Result<Log, Reason>>, Failure> {
+    let mut logs: BTreeMap<_, _> = groups.iter().map(|group| (*group, Ok(Log::default()))).collect();
+    let whole = |&group: &u64| source.span(group).map(|span| Run { group, indexes: span.first..=span.last });
+    let runs: Vec<Run> = groups.iter().filter_map(whole).collect();
+    let bar = style::bar(runs.iter().map(Run::entries).sum(), "entries read");
+    for run in source.in_read_order(runs) {
+        bar.inc(run.entries());
+        let Some(Ok(log)) = logs.get_mut(&run.group) else { continue };
+        match log.read(source, &run) {
+            Ok(()) => {}
+            Err(Stop::Group(reason)) => {
+                logs.insert(run.group, Err(reason));
+            }
+            Err(Stop::All(failure)) => return Err(failure),
+        }
+    }
+    bar.finish_and_clear();
+    Ok(logs)
+}
+
 impl Log {
-    pub(super) fn read(source: &Source, group: u64) -> Result<Log, Stop> {
-        let mut log = Log::default();
-        let Some(Span { first, last }) = source.span(group) else { return Ok(log) };
-        for some in source.entries(group, first..=last) {
+    fn read(&mut self, source: &Source, run: &Run) -> Result<(), Stop> {
+        for some in source.entries(run.group, run.indexes.clone()) {
             for entry in some? {
-                log.push(&entry)?;
+                self.push(&entry)?;
             }
         }
-        Ok(log)
+        Ok(())
     }
 
     /// Adds an entry; raft-engine has checked its index.

@@ -18,8 +18,9 @@ use raft_engine::{Config, Engine, MessageExt, RecoveryMode};
 use super::catch_panic::catch_panic;
 use super::decode_raft_state;
 use super::read_only_files::{Cut, ReadOnlyFiles};
+use super::read_order::ReadOrder;
 use crate::failure::Failure;
-use crate::new_log::write_and_verify_groups::{GroupSource, PIECE};
+use crate::new_log::write_and_verify_groups::{GroupSource, PIECE, Run};
 
 /// Maximum number of entries per read. Reads are also limited in bytes.
 const ENTRIES: u64 = 4096;
@@ -87,6 +88,7 @@ pub(crate) struct Key {
 pub(crate) struct Source {
     dir: PathBuf,
     engine: Engine<ReadOnlyFiles>,
+    order: ReadOrder,
     lost: Vec<Lost>,
     /// The key under which the application keeps each group's snapshot.
     snapshot_key: Option<Vec<u8>>,
@@ -99,6 +101,9 @@ impl Source {
         let files = ReadOnlyFiles::default();
         let cuts = files.cuts();
         let config = config(dir, spill)?;
+        // The open below meets the same errors, and reports them.
+        let order =
+            catch_panic(|| ReadOrder::of(config.clone())).ok().and_then(Result::ok).unwrap_or_default();
         let opened = catch_panic(|| Engine::open_with_file_system(config, Arc::new(files)));
         lost.extend(cuts.lock().drain(..).filter(|cut| !cut.blank).map(Lost::Tail));
         let list: String = lost.iter().map(|lost| format!("\n  {lost}")).collect();
@@ -118,7 +123,7 @@ impl Source {
                 dir.display(),
             )));
         }
-        Ok(Source { dir: dir.to_owned(), engine, lost, snapshot_key: None })
+        Ok(Source { dir: dir.to_owned(), engine, order, lost, snapshot_key: None })
     }
 
     pub(crate) fn with_snapshot_key(self, snapshot_key: Option<Vec<u8>>) -> Source {
@@ -209,6 +214,10 @@ impl Source {
 }
 
 impl GroupSource for Source {
+    fn in_read_order(&self, runs: Vec<Run>) -> impl Iterator<Item = Run> {
+        self.order.arrange(runs)
+    }
+
     fn entries_of(
         &self,
         group: u64,

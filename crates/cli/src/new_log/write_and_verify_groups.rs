@@ -46,8 +46,23 @@ impl NewGroup {
     }
 }
 
+/// Consecutive entries of one group.
+pub(crate) struct Run {
+    pub(crate) group: u64,
+    pub(crate) indexes: RangeInclusive<u64>,
+}
+
+impl Run {
+    pub(crate) fn entries(&self) -> u64 {
+        self.indexes.end().saturating_add(1).saturating_sub(*self.indexes.start())
+    }
+}
+
 /// Entries are copied in chunks of about this many bytes; a larger entry is a chunk of its own.
 pub(crate) const PIECE: usize = 1 << 20;
+
+/// An allowance for the header of one entry.
+const ENTRY_HEADER: usize = 64;
 
 /// A generous allowance for headers and padding.
 const OVERHEAD: usize = 1 << 20;
@@ -85,6 +100,12 @@ pub(crate) fn options(node: Option<u64>, largest: usize) -> RaftOptions {
 /// The source of the groups. It was read completely during planning, so an error now means a
 /// failing device.
 pub(crate) trait GroupSource {
+    /// Splits and interleaves the runs into the order that is cheapest to read. Each group's
+    /// entries stay in their order.
+    fn in_read_order(&self, runs: Vec<Run>) -> impl Iterator<Item = Run> {
+        runs.into_iter()
+    }
+
     /// Reads these entries in chunks.
     fn entries_of(
         &self,
@@ -104,10 +125,14 @@ pub(crate) fn write(
     groups: &[NewGroup],
 ) -> Result<(), Failure> {
     let log = options.clone().first_start(true).open(at)?;
+    for group in groups {
+        create_group(&log, group).map_err(|e| in_group(group.id, e))?;
+    }
+    write_entries(&log, source, groups)?;
     let bar = style::bar(groups.len() as u64, "groups written");
     let mut last: Option<Ticket> = None;
     for group in groups {
-        last = Some(write_group(&log, source, group).map_err(|e| in_group(group.id, e))?);
+        last = Some(write_state(&log, source, group).map_err(|e| in_group(group.id, e))?);
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -133,43 +158,86 @@ pub(crate) fn compare(
     for group in groups {
         let storage = log.group(group.id).ok_or_else(|| differs(group.id, "the group"))?;
         same_state(&storage, group)?;
-        same_entries(&storage, source, group)?;
         same_snapshot(&storage, source, group)?;
         bar.inc(1);
     }
     bar.finish_and_clear();
+    for_each_chunk(source, groups, "entries compared", |group, chunk| same_entries(&log, group, chunk))?;
     log.close()?;
     drop(log);
     let report = seawall::verify(at)?;
     if report.is_ok() { Ok(()) } else { Err(Failure::Undone(format!("the new log is corrupt: {report}"))) }
 }
 
-fn write_group(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Result<Ticket, Failure> {
-    let id = group.id;
+/// Passes all entries of the groups to `each`, with their group's id, in the source's order.
+fn for_each_chunk(
+    source: &impl GroupSource,
+    groups: &[NewGroup],
+    label: &'static str,
+    mut each: impl FnMut(u64, &[Entry]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let runs: Vec<Run> =
+        groups.iter().map(|group| Run { group: group.id, indexes: group.indexes() }).collect();
+    let bar = style::bar(runs.iter().map(Run::entries).sum(), label);
+    for run in source.in_read_order(runs) {
+        for chunk in source.entries_of(run.group, run.indexes) {
+            let chunk = chunk?;
+            each(run.group, &chunk)?;
+            bar.inc(chunk.len() as u64);
+        }
+    }
+    bar.finish_and_clear();
+    Ok(())
+}
+
+fn create_group(log: &RaftLog, group: &NewGroup) -> Result<(), Failure> {
     let begins = group.begins;
-    let known_at_begin = group.members_index == begins.index;
-    let storage = if begins.index == 0 {
-        log.create_group(id, if known_at_begin { group.members.clone() } else { Default::default() })?
+    if begins.index == 0 {
+        let members = if group.members_index == 0 { group.members.clone() } else { ConfState::default() };
+        log.create_group(group.id, members)?;
     } else {
         let mut metadata =
             SnapshotMetadata { index: begins.index, term: begins.term, ..SnapshotMetadata::default() };
         metadata.set_conf_state(group.members.clone());
-        log.create_group_behind(id, &metadata)?
-    };
+        log.create_group_behind(group.id, &metadata)?;
+    }
+    Ok(())
+}
+
+fn write_entries(log: &RaftLog, source: &impl GroupSource, groups: &[NewGroup]) -> Result<(), Failure> {
+    let mut batch = log.batch();
+    let mut batch_bytes = 0;
     // One batch is written while the next is read.
     let mut before: Option<Ticket> = None;
-    for some in source.entries_of(id, group.indexes()) {
-        let mut batch = log.batch();
-        batch.append(id, &some?)?;
-        if let Some(before) = before.replace(log.submit(batch)?) {
-            before.wait()?;
+    for_each_chunk(source, groups, "entries written", |group, chunk| {
+        let bytes: usize =
+            chunk.iter().map(|entry| entry.data.len() + entry.context.len() + ENTRY_HEADER).sum();
+        if batch_bytes > 0 && batch_bytes + bytes > PIECE {
+            let full = std::mem::replace(&mut batch, log.batch());
+            batch_bytes = 0;
+            if let Some(before) = before.replace(log.submit(full)?) {
+                before.wait()?;
+            }
         }
+        batch_bytes += bytes;
+        batch.append(group, chunk).map_err(|e| in_group(group, e.into()))?;
+        Ok(())
+    })?;
+    if batch_bytes > 0 {
+        log.submit(batch)?.wait()?;
     }
+    Ok(())
+}
+
+/// Writes the state and the snapshot of a group that has its entries.
+fn write_state(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Result<Ticket, Failure> {
+    let id = group.id;
+    let begins = group.begins;
     // The HardState is written after the entries, because entries at or below the commit index are
     // refused.
     let mut batch = log.batch();
     batch.set_hard_state(id, &group.hard)?;
-    if !known_at_begin {
+    if group.members_index != begins.index {
         batch.set_conf_state(id, group.members_index, &group.members)?;
     }
     if group.applied != begins {
@@ -177,6 +245,7 @@ fn write_group(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Re
     }
     let written = log.submit(batch)?;
     if let Some(at) = group.snapshot {
+        let storage = log.group(id).ok_or_else(|| differs(id, "the group"))?;
         let (members, mut data) = source.snapshot_of(id)?;
         let mut sink = storage.snapshot_sink(at.index, &members)?;
         io::copy(&mut data, &mut sink)?;
@@ -208,20 +277,18 @@ fn same_state(storage: &GroupStorage, group: &NewGroup) -> Result<(), Failure> {
     }
 }
 
-fn same_entries(storage: &GroupStorage, source: &impl GroupSource, group: &NewGroup) -> Result<(), Failure> {
-    for some in source.entries_of(group.id, group.indexes()) {
-        let some = some?;
-        let (Some(first), Some(last)) = (some.first(), some.last()) else { continue };
-        let got = storage
-            .entries(first.index, last.index.saturating_add(1), None, GetEntriesContext::empty(false))
-            .map_err(|e| in_group(group.id, Failure::Undone(e.to_string())))?;
-        let differing = some.iter().zip(&got).find(|(a, b)| !same_entry(a, b));
-        if let Some((entry, _)) = differing {
-            return Err(differs(group.id, &format!("entry {}", entry.index)));
-        }
-        if got.len() != some.len() {
-            return Err(differs(group.id, &format!("the number of entries from {} on", first.index)));
-        }
+fn same_entries(log: &RaftLog, group: u64, chunk: &[Entry]) -> Result<(), Failure> {
+    let (Some(first), Some(last)) = (chunk.first(), chunk.last()) else { return Ok(()) };
+    let storage = log.group(group).ok_or_else(|| differs(group, "the group"))?;
+    let got = storage
+        .entries(first.index, last.index.saturating_add(1), None, GetEntriesContext::empty(false))
+        .map_err(|e| in_group(group, Failure::Undone(e.to_string())))?;
+    let differing = chunk.iter().zip(&got).find(|(a, b)| !same_entry(a, b));
+    if let Some((entry, _)) = differing {
+        return Err(differs(group, &format!("entry {}", entry.index)));
+    }
+    if got.len() != chunk.len() {
+        return Err(differs(group, &format!("the number of entries from {} on", first.index)));
     }
     Ok(())
 }

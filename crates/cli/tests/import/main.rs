@@ -3,7 +3,12 @@
 #![cfg(feature = "import-raft-engine")]
 
 mod import_support;
+#[cfg(target_os = "linux")]
+#[path = "../tool/read_counts.rs"]
+mod read_counts;
 
 mod convert;
+#[cfg(target_os = "linux")]
+mod costs;
 mod differential;
 mod random_histories;

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "raft-protobuf")]
 mod page_support;
+#[cfg(target_os = "linux")]
+mod read_counts;
 #[cfg(feature = "raft-protobuf")]
 mod schema_support;
 #[cfg(feature = "raft-protobuf")]
