@@ -32,10 +32,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let args = &Args { dir: args.dir.clone(), filter: args.filter.for_log(&args.dir)?, ..*args };
     let log = open_log_view::open_damaged(&args.dir)?;
     let from = args.from.unwrap_or(0);
-    if args.from.is_some() {
-        check_retained(&log, Lsn::new(from))?;
-    }
+    check_range(args, &log)?;
     let selection = args.filter.select(&log)?;
+    selection.check_indexes(&log)?;
     let kind = space_usage::likely_kind(&args.dir, &log);
     let streams = (kind == Kind::Groups).then(|| Streams::of(&log, Lsn::new(from))).flatten();
     let mut health = Health::Good;
@@ -83,6 +82,26 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         return Err(Failure::Damaged(c.to_string()));
     }
     Ok(health)
+}
+
+/// Fails if `--from` and `--to` name no part of the log.
+fn check_range(args: &Args, log: &LogView) -> Result<(), Failure> {
+    let to = Lsn::new(args.to);
+    let Some(from) = args.from.map(Lsn::new) else { return check_retained(log, to) };
+    if to < from {
+        return Err(Failure::Undone(format!("the range from LSN {from} to {to} ends before it begins")));
+    }
+    check_retained(log, from)?;
+    check_reached(log, from)
+}
+
+/// Fails if the log ends before `lsn`. The end of a corrupt log is not known.
+pub(crate) fn check_reached(log: &LogView, lsn: Lsn) -> Result<(), Failure> {
+    let end = log.end_lsn();
+    if lsn > end && log.damage().is_none() {
+        return Err(Failure::Undone(format!("the log has no LSN {lsn}: it ends at LSN {end}")));
+    }
+    Ok(())
 }
 
 /// Fails if records at or after `lsn` may have been released.

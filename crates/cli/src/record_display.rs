@@ -41,12 +41,16 @@ pub(crate) struct Filter {
 
 fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     let number = |s: &str| s.parse::<u64>().map_err(|e| format!("{s:?}: {e}"));
-    match text.split_once("..") {
-        Some((first, "")) => Ok(number(first)?..=u64::MAX),
-        Some(("", last)) => Ok(0..=number(last)?),
-        Some((first, last)) => Ok(number(first)?..=number(last)?),
-        None => Ok(number(text)?..=number(text)?),
+    let range = match text.split_once("..") {
+        Some((first, "")) => number(first)?..=u64::MAX,
+        Some(("", last)) => 0..=number(last)?,
+        Some((first, last)) => number(first)?..=number(last)?,
+        None => number(text)?..=number(text)?,
+    };
+    if range.is_empty() {
+        return Err("the range ends before it begins".to_owned());
     }
+    Ok(range)
 }
 
 /// A [`Filter`] whose stream was looked up in a log.
@@ -58,6 +62,27 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
+    /// Fails if the log has no record with the selected indexes.
+    pub(crate) fn check_indexes(&self, log: &LogView) -> Result<(), Failure> {
+        let Some(indexes) = &self.index else { return Ok(()) };
+        if self.may_match(log) {
+            return Ok(());
+        }
+        let owner = self.group.map_or("the log".to_owned(), |group| format!("group {group}"));
+        let indexes = match (*indexes.start(), *indexes.end()) {
+            (first, last) if first == last => format!("the index {first}"),
+            (first, u64::MAX) => format!("an index of {first} or more"),
+            (first, last) => format!("an index from {first} to {last}"),
+        };
+        Err(Failure::Undone(format!("{owner} has no record with {indexes}")))
+    }
+
+    /// Whether a record matches, or corruption may hide one that does.
+    fn may_match(&self, log: &LogView) -> bool {
+        let mut heads = log.segments().iter().flat_map(SegmentReader::salvage);
+        log.damage().is_some() || heads.any(|head| head.ok().is_none_or(|head| self.matches(&head)))
+    }
+
     pub(crate) fn matches(&self, head: &RecordHead) -> bool {
         let scope = head.label.and_then(GroupView::key_scope);
         // A key has no index, and a key of no group has the stream 0.
@@ -81,14 +106,25 @@ impl Filter {
         Ok(Filter { replica: self.replica || replica_display::is_of_host(dir), ..self.clone() })
     }
 
+    /// Looks up the group or stream, which must have a record in the log.
     pub(crate) fn select(&self, log: &LogView) -> Result<Selection, Failure> {
-        let all = Selection { group: self.group, since: Lsn::ZERO, index: self.index.clone() };
-        let Some(name) = &self.stream else { return Ok(all) };
-        match (NamedStream::find(log, name), name.parse()) {
-            (Ok(stream), _) => Ok(Selection { group: Some(stream.group), since: stream.created, ..all }),
-            (Err(_), Ok(group)) => Ok(Selection { group: Some(group), ..all }),
-            (Err(failure), Err(_)) => Err(failure),
+        let mut selection = Selection { group: self.group, since: Lsn::ZERO, index: None };
+        if let Some(name) = &self.stream {
+            match (NamedStream::find(log, name), name.parse()) {
+                (Ok(stream), _) => {
+                    selection.group = Some(stream.group);
+                    selection.since = stream.created;
+                }
+                (Err(_), Ok(group)) => selection.group = Some(group),
+                (Err(failure), Err(_)) => return Err(failure),
+            }
         }
+        if let Some(group) = selection.group
+            && !selection.may_match(log)
+        {
+            return Err(Failure::Undone(format!("the log has nothing for group {group}")));
+        }
+        Ok(Selection { index: self.index.clone(), ..selection })
     }
 
     /// Formats a record as one line, without a line break. `kind` is the layer that wrote the log.

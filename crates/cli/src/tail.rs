@@ -47,6 +47,7 @@ struct Progress {
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let args = &Args { dir: args.dir.clone(), filter: args.filter.for_log(&args.dir)?, ..*args };
     let end = open_log_view::read(&args.dir, |log| whole(log).map(end), |_| false)?;
+    open_log_view::read(&args.dir, |log| dump::check_reached(log, args.from.map_or(end, Lsn::new)), |_| false)?;
     let selection = open_log_view::read(&args.dir, |log| args.filter.select(log), |_| false)?;
     progress::stop();
     let mut at = Progress { next: args.from.map_or(end, Lsn::new), is_behind: false };

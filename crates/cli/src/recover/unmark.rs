@@ -36,13 +36,21 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     if format == Format::Text {
         say!("{}", style::wrong(WARNING));
     }
+    // Only an open finds the ids of discarded groups, so a dry run cannot tell which are unknown.
+    let mut unknown = args.group.clone();
     for dir in args.dirs.iter().filter(|_| args.yes) {
-        let unmarked = unmark(dir, |group| args.all_groups || args.group.contains(&group))?;
+        let Outcome { unmarked, present } =
+            unmark(dir, |group| args.all_groups || args.group.contains(&group))?;
+        unknown.retain(|group| !present.contains(group) && !unmarked.contains(group));
         match format {
             Format::Json => {}
             Format::Text if unmarked.is_empty() => say!("{}: none of these groups was marked", dir.display()),
             Format::Text => say!("{}: done; {} may vote again", dir.display(), list("group", &unmarked)),
         }
+    }
+    if args.yes && !unknown.is_empty() {
+        crate::output::flush();
+        return Err(Failure::Undone(format!("none of these directories has {}", list("group", &unknown))));
     }
     if format == Format::Json {
         say!("{:#}", json!({ "done": args.yes, "groups": [], "written": [] }));
@@ -52,12 +60,19 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     Ok(Health::Good)
 }
 
-fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure> {
+/// The groups of one directory.
+struct Outcome {
+    unmarked: Vec<u64>,
+    present: Vec<u64>,
+}
+
+fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Outcome, Failure> {
     let view = open_log_view::open_damaged(dir)?;
     let kind = space_usage::kind(dir, &view);
     let options = purge::options(&view);
     drop(view);
     let unmarked;
+    let present;
     if kind == Kind::Raft {
         let log = RaftOptions::new().wal(options).open(dir)?;
         let disk = log.wal().disk();
@@ -68,13 +83,15 @@ fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure>
         } else {
             unmarked = log.unmark(chosen)?;
         }
+        present = log.groups();
         log.close()?;
     } else {
         // Even a log without a group may have tombstones, or the ids of discarded groups.
         let log = GroupOptions::new().wal(options).open(dir)?;
         log.mark_after_loss()?;
         unmarked = log.unmark(chosen)?;
+        present = log.groups();
         log.close()?;
     }
-    Ok(unmarked)
+    Ok(Outcome { unmarked, present })
 }

@@ -36,6 +36,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         return undo(args, &disk, format);
     }
     let mut planned = Planned::of(args, &disk)?;
+    check_oldest(args, &planned)?;
     let consent = args.consent();
     let applies = args.yes && planned.plan().has_steps(consent);
     if format == Format::Text {
@@ -71,6 +72,17 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
             ))
         }
     }
+}
+
+/// Fails if `--oldest` names no segment of an intact log, whose plan ignores the option.
+fn check_oldest(args: &Args, planned: &Planned) -> Result<(), Failure> {
+    if let Some(oldest) = args.oldest
+        && planned.is_intact()
+        && !planned.plan().diagnosis().view()?.segments().iter().any(|segment| segment.id().get() == oldest)
+    {
+        return Err(Failure::Undone(format!("the log has no segment {oldest}")));
+    }
+    Ok(())
 }
 
 fn condition_as_found(planned: &Planned) -> Result<Condition, Failure> {

@@ -10,6 +10,8 @@ mod schema_support;
 mod tool_support;
 
 #[cfg(feature = "raft-protobuf")]
+mod absent;
+#[cfg(feature = "raft-protobuf")]
 mod archive;
 mod bench;
 #[cfg(feature = "cluster")]
