@@ -18,6 +18,8 @@ mod bench;
 mod cluster;
 #[cfg(feature = "raft-protobuf")]
 mod cluster_restore;
+#[cfg(target_os = "linux")]
+mod costs;
 #[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
 mod encryption;
 #[cfg(feature = "raft-protobuf")]

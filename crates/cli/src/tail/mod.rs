@@ -1,5 +1,7 @@
 //! `seawall tail`: follows the records that a running writer appends.
 
+mod watch;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use crate::record_display::{DisplayRecord, Filter, Selection};
 use crate::space_usage::{self, Kind};
 use crate::stream_display::Streams;
 use crate::{dump, keys, open_log_view, progress};
+use watch::{Probes, Watch};
 
 /// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether
 /// they are durable.
@@ -44,17 +47,29 @@ struct Progress {
     is_behind: bool,
 }
 
+/// The result of reading the log once.
+struct Poll {
+    /// One for each new record.
+    lines: Vec<String>,
+    seen: Progress,
+    probes: Probes,
+}
+
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let args = &Args { dir: args.dir.clone(), filter: args.filter.for_log(&args.dir)?, ..*args };
-    let end = open_log_view::read(&args.dir, |log| whole(log).map(end), |_| false)?;
-    open_log_view::read(&args.dir, |log| dump::check_reached(log, args.from.map_or(end, Lsn::new)), |_| false)?;
-    let selection = open_log_view::read(&args.dir, |log| args.filter.select(log), |_| false)?;
+    let begin = |log: &LogView| {
+        let next = args.from.map_or_else(|| end(log), Lsn::new);
+        dump::check_reached(whole(log)?, next)?;
+        Ok((args.filter.select(log)?, Progress { next, is_behind: false }))
+    };
+    let (selection, mut at) = open_log_view::read(&args.dir, begin, |_| false)?;
+    // Waiting for a writer is not work.
     progress::stop();
-    let mut at = Progress { next: args.from.map_or(end, Lsn::new), is_behind: false };
+    let mut watch = Watch::default();
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut is_doubtful = false;
     while left > 0 {
-        let (lines, seen) = match open_log_view::read(
+        let Poll { lines, seen, probes } = match open_log_view::read(
             &args.dir,
             |log| read_new_records(args, &selection, log, &at, left, format),
             |_| false,
@@ -77,8 +92,11 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         if !output::flush() {
             break;
         }
-        if left > 0 && !at.is_behind {
+        while left > 0 && !at.is_behind && output::flush() {
             std::thread::sleep(Duration::from_millis(args.every));
+            if watch.should_read(&probes) {
+                break;
+            }
         }
     }
     Ok(Health::Good)
@@ -102,8 +120,7 @@ fn heads(segment: &SegmentReader, lsn: Lsn) -> impl Iterator<Item = Result<Recor
     segment.heads_from(Lsn::new(lsn.get().saturating_sub(1)))
 }
 
-/// Reads up to `most` new records and about [`AT_ONCE`] bytes. Returns a line for each, and the
-/// position after them.
+/// Reads up to `most` new records and about [`AT_ONCE`] bytes.
 fn read_new_records(
     args: &Args,
     selection: &Selection,
@@ -111,7 +128,7 @@ fn read_new_records(
     at: &Progress,
     most: u64,
     format: Format,
-) -> Result<(Vec<String>, Progress), Failure> {
+) -> Result<Poll, Failure> {
     dump::check_retained(whole(log)?, at.next)?;
     let mut records = Vec::new();
     let mut next = at.next;
@@ -151,5 +168,9 @@ fn read_new_records(
         }
         Err(tombstone) => dump::damage(&tombstone, format),
     });
-    Ok((lines.collect(), Progress { next, is_behind }))
+    Ok(Poll {
+        lines: lines.collect(),
+        seen: Progress { next, is_behind },
+        probes: Probes::of(&args.dir, log),
+    })
 }
