@@ -2,11 +2,15 @@
 
 #[cfg(feature = "raft-protobuf")]
 mod page_support;
+#[cfg(target_os = "linux")]
+mod read_counts;
 #[cfg(feature = "raft-protobuf")]
 mod schema_support;
 #[cfg(feature = "raft-protobuf")]
 mod tool_support;
 
+#[cfg(feature = "raft-protobuf")]
+mod absent;
 #[cfg(feature = "raft-protobuf")]
 mod archive;
 mod bench;
@@ -14,6 +18,8 @@ mod bench;
 mod cluster;
 #[cfg(feature = "raft-protobuf")]
 mod cluster_restore;
+#[cfg(target_os = "linux")]
+mod costs;
 #[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
 mod encryption;
 #[cfg(feature = "raft-protobuf")]
@@ -39,6 +45,8 @@ mod output;
 mod permissions;
 #[cfg(all(feature = "raft-protobuf", unix))]
 mod printed_commands;
+#[cfg(all(feature = "encryption", target_os = "linux"))]
+mod progress;
 #[cfg(feature = "raft-protobuf")]
 mod purge;
 #[cfg(feature = "raft-protobuf")]
