@@ -88,3 +88,36 @@ impl Watch {
         self.unchanged_polls.is_power_of_two() || self.unchanged_polls.is_multiple_of(MAX_BACKOFF)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use seawall::{Batch, Options};
+
+    use super::*;
+
+    #[test]
+    fn every_write_changes_the_probed_bytes() {
+        let dir = tempfile::tempdir().unwrap();
+        let wal = Options::new().segment_size(16 << 10).open(dir.path()).unwrap();
+        for n in 0..60 {
+            let view = LogView::open(dir.path()).unwrap();
+            let probes = Probes::of(dir.path(), &view);
+            let before = probes.sample().unwrap();
+            let mut batch = Batch::new();
+            batch.push(vec![7; 1 + 100 * n]);
+            // Some records join a block that is not synced yet.
+            if n % 10 < 5 {
+                wal.commit(batch).unwrap();
+            } else {
+                drop(wal.write(batch).unwrap());
+            }
+            // After a segment's first block, the superblock is written in the background.
+            let has_changed = || {
+                std::thread::sleep(std::time::Duration::from_millis(1));
+                probes.sample().unwrap() != before
+            };
+            assert!(std::iter::repeat_with(has_changed).take(30_000).any(|changed| changed), "record {n}");
+        }
+        assert!(wal.segments().len() > 5);
+    }
+}

@@ -24,6 +24,7 @@ const COMMANDS: &[&str] = &[
     "repair LOG --cut",
     "repair LOG",
     "recover LOG --group 7",
+    "restore PLACE/member --node 1 --from LOG --accept-loss",
     "archive status ARCHIVE",
     "archive list ARCHIVE",
     "archive verify ARCHIVE",
@@ -91,6 +92,7 @@ fn each(out: impl Fn() -> Stdio, check: impl Fn(&str, &Output)) {
             let mut tool = Command::new(env!("CARGO_BIN_EXE_seawall"));
             tool.args(args.split(' ')).args(json.then_some("--json"));
             check(command, &tool.stdout(out()).stderr(Stdio::piped()).output().unwrap());
+            drop(std::fs::remove_dir_all(place.path().join("member")));
         }
     }
 }
