@@ -24,7 +24,7 @@ const COMMANDS: &[&str] = &[
     "repair LOG --cut",
     "repair LOG",
     "recover LOG --group 7",
-    "restore PLACE/member --node 1 --from LOG --accept-loss",
+    "restore PLACE/member --node 3 --from LOG",
     "archive status ARCHIVE",
     "archive list ARCHIVE",
     "archive verify ARCHIVE",
