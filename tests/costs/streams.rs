@@ -63,6 +63,75 @@ fn a_consumer_of_the_highest_index_learns_of_a_removal() {
     assert!(task.was_woken());
 }
 
+/// The heap of each of several reopened streams with this many records.
+fn heap_per_stream(records: usize, messages: u64) -> usize {
+    const STREAMS: usize = 20;
+    let dir = tempfile::tempdir().unwrap();
+    let open = || open(Meter::default().disk(dir.path()), Options::new().threads(false));
+    let streams = open();
+    for stream in streams.create_all((0..STREAMS).map(|n| n.to_string())).unwrap() {
+        let mut batch = streams.batch();
+        (0..records).for_each(|_| batch.append(&stream, b"x", messages));
+        streams.commit(&batch).unwrap();
+    }
+    drop(streams);
+    open().stream("other").unwrap().append(b"x").unwrap();
+    let before = allocated();
+    let _streams = open();
+    (allocated() - before) / STREAMS
+}
+
+#[test]
+#[cfg_attr(windows, ignore = "footers are not mapped on Windows")]
+fn a_short_stream_takes_no_more_heap_than_a_vector_of_its_offsets() {
+    let _alone = ALONE.lock();
+    // The first log of a process initializes statics.
+    heap_per_stream(1, 1);
+    for records in [100, 257, 258, 300, 513, 600] {
+        let heap = heap_per_stream(records, 10).saturating_sub(heap_per_stream(records, 1));
+        println!("{records} records: {heap} bytes");
+        let vector = 16 * (records - 1).next_power_of_two();
+        assert!(heap <= vector.min(4096) + records + 32, "{records} records: {heap} bytes");
+    }
+}
+
+/// What opening allocates after a stream's records were relocated out of this many segments.
+fn allocated_by_open_after_relocation(segments: u64) -> u64 {
+    let dir = tempfile::tempdir().unwrap();
+    let open =
+        || open(Meter::default().disk(dir.path()), Options::new().segment_size(64 << 10).threads(false));
+    let streams = open();
+    let kept = streams.stream("kept").unwrap();
+    let junk = streams.stream("junk").unwrap();
+    for _ in 0..segments {
+        let mut batch = streams.batch();
+        (0..100).for_each(|_| batch.append(&kept, b"x", 10));
+        batch.append(&junk, vec![1; 50_000], 1);
+        streams.commit(&batch).unwrap();
+    }
+    let keep = |name: &str| if name == "junk" { Keep::all().about(0) } else { Keep::all() };
+    assert!(streams.trim(keep).unwrap().purge.entries_relocated as u64 >= segments * 50);
+    drop((kept, junk, streams));
+    drop(open());
+    let before = allocated_in_total();
+    let streams = open();
+    let total = allocated_in_total() - before;
+    let kept = streams.stream("kept").unwrap();
+    for first in (0..segments * 1000).step_by(70) {
+        assert_eq!(kept.record_at(first + 9).unwrap(), Some(first..first + 10));
+    }
+    total
+}
+
+#[test]
+fn replaying_relocated_records_takes_linear_work() {
+    let _alone = ALONE.lock();
+    let short = allocated_by_open_after_relocation(50);
+    let long = allocated_by_open_after_relocation(200);
+    println!("opening allocates {short} bytes for 5,000 records, and {long} for 20,000");
+    assert!(long < 5 * short);
+}
+
 /// The heap of a reopened stream with this many records.
 fn heap_of_stream(records: u64, messages_in: fn(u64) -> u64) -> usize {
     let dir = tempfile::tempdir().unwrap();

@@ -1,12 +1,15 @@
 //! The terms of a range of entries, run-length encoded because a group has few terms and many
 //! entries.
 
+use std::ops::Range;
+
 use thin_vec::ThinVec;
 
 use super::column::Column;
 
-/// This many runs are packed together.
-const PACK: usize = if cfg!(test) { 4 } else { 512 };
+/// The most runs that are packed together. A pack has 88 bytes of overhead, and a loose run takes
+/// 16 bytes.
+const PACK: usize = if cfg!(test) { 4 } else { 256 };
 
 /// The start of a run of consecutive entries with the same term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +48,12 @@ impl PackedRuns {
         }
     }
 
-    fn len(&self) -> usize {
-        self.len
+    fn first(&self) -> u64 {
+        self.firsts.get(0)
+    }
+
+    fn iter(&self) -> impl Iterator<Item = TermRun> + '_ {
+        (0..self.len).map(|n| self.run(n))
     }
 
     fn run(&self, n: usize) -> TermRun {
@@ -67,172 +74,184 @@ impl PackedRuns {
         }
         lo
     }
-}
-
-/// One run, or several in their compact form.
-#[derive(Clone, Debug)]
-enum Runs {
-    One(TermRun),
-    Packed { first: u64, runs: Box<PackedRuns> },
-}
-
-impl Runs {
-    fn packed(runs: &[TermRun]) -> Runs {
-        let runs = Box::new(PackedRuns::of(runs));
-        Runs::Packed { first: runs.run(0).first, runs }
-    }
-
-    fn first(&self) -> u64 {
-        match self {
-            Runs::One(TermRun { first, .. }) | Runs::Packed { first, .. } => *first,
-        }
-    }
-
-    /// The term at `index`, which is not before the first run.
-    fn term(&self, index: u64) -> u64 {
-        match self {
-            Runs::One(run) => run.term,
-            Runs::Packed { runs, .. } => runs.run(runs.position(index)).term,
-        }
-    }
-
-    fn iter(&self) -> impl Iterator<Item = TermRun> + '_ {
-        let len = match self {
-            Runs::One(_) => 1,
-            Runs::Packed { runs, .. } => runs.len(),
-        };
-        (0..len).map(move |n| match self {
-            Runs::One(run) => *run,
-            Runs::Packed { runs, .. } => runs.run(n),
-        })
-    }
 
     /// Removes everything before `index`, which is not after the last run's end.
     fn drop_below(&mut self, index: u64) {
-        match self {
-            Runs::One(run) => run.first = index.max(run.first),
-            Runs::Packed { first, .. } if index <= *first => {}
-            Runs::Packed { runs, .. } => {
-                let kept = (runs.position(index)..runs.len()).map(|n| runs.run(n));
-                let kept: Vec<TermRun> =
-                    kept.map(|run| TermRun { first: run.first.max(index), ..run }).collect();
-                *self = Runs::packed(&kept);
-            }
+        if index > self.first() {
+            let kept = self.iter().skip(self.position(index));
+            let kept: Vec<TermRun> = kept.map(|run| TermRun { first: run.first.max(index), ..run }).collect();
+            *self = PackedRuns::of(&kept);
         }
+    }
+}
+
+/// All runs of a [`Terms`] that has any, oldest first.
+#[derive(Clone, Debug)]
+struct Runs {
+    packed: ThinVec<PackedRuns>,
+    /// At most [`PACK`] runs. Only streams usually have more.
+    loose: ThinVec<TermRun>,
+    /// The newest run, which is usually the only one. It is stored inline because every append
+    /// reads it.
+    last: TermRun,
+}
+
+impl Runs {
+    #[inline(never)]
+    fn push(&mut self, run: TermRun) {
+        if self.loose.len() == PACK {
+            // Frees the loose runs' buffer, which the stream may never fill again.
+            self.packed.push(PackedRuns::of(&std::mem::take(&mut self.loose)));
+        }
+        // The default growth would allocate four runs.
+        if self.loose.is_empty() {
+            self.loose.reserve_exact(1);
+        }
+        self.loose.push(std::mem::replace(&mut self.last, run));
+    }
+
+    /// Removes the run before the last one.
+    fn pop_earlier(&mut self) -> Option<TermRun> {
+        if self.loose.is_empty() {
+            self.loose = self.packed.pop()?.iter().collect();
+        }
+        self.loose.pop()
+    }
+
+    /// The number of packs that begin at or before `index`.
+    fn packs_up_to(&self, index: u64) -> usize {
+        self.packed.partition_point(|pack| pack.first() <= index)
+    }
+
+    /// All runs except those in the first `packs` packs.
+    fn iter_after(&self, packs: usize) -> impl Iterator<Item = TermRun> + '_ {
+        let packed = self.packed.iter().skip(packs).flat_map(PackedRuns::iter);
+        packed.chain(self.loose.iter().copied()).chain([self.last])
     }
 }
 
 /// The first index and the term of each run of consecutive entries with the same term. The owner
 /// tracks the range of valid indexes and queries only within it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Terms {
-    /// The newest run of entries with the same term, which is usually the only one. It is stored
-    /// inline because every append reads it.
-    last: Option<TermRun>,
-    /// Packed runs, followed by fewer than [`PACK`] single ones.
-    earlier: ThinVec<Runs>,
-}
+pub(crate) struct Terms(Option<Runs>);
 
 impl Terms {
     /// Sets the term of the entry after the last one.
     #[inline]
     pub(in crate::groups) fn push(&mut self, index: u64, term: u64) {
-        if self.last.is_none_or(|last| last.term != term)
-            && let Some(before) = self.last.replace(TermRun { first: index, term })
-        {
-            self.push_earlier(before);
+        let run = TermRun { first: index, term };
+        match &mut self.0 {
+            Some(runs) if runs.last.term == term => {}
+            Some(runs) => runs.push(run),
+            None => self.0 = Some(Runs { packed: ThinVec::new(), loose: ThinVec::new(), last: run }),
         }
-    }
-
-    #[inline(never)]
-    fn push_earlier(&mut self, run: TermRun) {
-        // The default growth would allocate four runs.
-        if self.earlier.is_empty() {
-            self.earlier.reserve_exact(1);
-        }
-        self.earlier.push(Runs::One(run));
-        if let Some(start) = self.earlier.len().checked_sub(PACK)
-            && let Some(Runs::One(_)) = self.earlier.get(start)
-        {
-            let runs: Vec<TermRun> = self.earlier.iter().skip(start).flat_map(Runs::iter).collect();
-            self.earlier.truncate(start);
-            self.earlier.push(Runs::packed(&runs));
-        }
-    }
-
-    fn pop_earlier(&mut self) -> Option<TermRun> {
-        let popped = self.earlier.pop()?;
-        let mut runs = popped.iter();
-        let mut last = runs.next()?;
-        for next in runs {
-            self.earlier.push(Runs::One(last));
-            last = next;
-        }
-        Some(last)
     }
 
     /// Sets the terms of the entries in `[first, end)` to these runs, the first of which begins at
     /// `first`; all others keep theirs. During replay there may be gaps between entries, where no
     /// term is known.
-    pub(in crate::groups) fn put(&mut self, first: u64, end: u64, runs: &[TermRun]) {
-        let after = self.get(end);
-        let mut merged = Terms::default();
-        for run in self.runs().filter(|run| run.first < first).chain(runs.iter().copied()) {
-            merged.push(run.first, run.term);
+    ///
+    /// Replay calls this for each relocated range, so it rebuilds only the packs around the range.
+    pub(in crate::groups) fn put(&mut self, first: u64, end: u64, new: &[TermRun]) {
+        let after = self.get(end).map(|term| TermRun { first: end, term });
+        let merge = |mut old: Vec<TermRun>| {
+            let start = old.partition_point(|run| run.first < first);
+            let stop = old.partition_point(|run| run.first <= end);
+            drop(old.splice(start..stop, new.iter().copied().chain(after)));
+            old.dedup_by_key(|run| run.term);
+            old
+        };
+        let Some(runs) = &mut self.0 else {
+            merge(Vec::new()).iter().for_each(|run| self.push(run.first, run.term));
+            return;
+        };
+        // Include the run before the range, which the first new run may continue.
+        let start = runs.packs_up_to(first.saturating_sub(1)).saturating_sub(1);
+        // Include at least one pack, so that a short range does not become a pack of its own.
+        let stop = runs.packs_up_to(end).max(start + 1);
+        if stop < runs.packed.len() {
+            let old = runs.packed.iter().take(stop).skip(start);
+            let merged = merge(old.flat_map(PackedRuns::iter).collect());
+            // Packs of equal size are at least half full.
+            let size = merged.len().div_ceil(merged.len().div_ceil(PACK));
+            drop(runs.packed.splice(start..stop, merged.chunks(size).map(PackedRuns::of)));
+            return;
         }
-        if let Some(after) = after {
-            merged.push(end, after);
-        }
-        for run in self.runs().filter(|run| run.first > end) {
-            merged.push(run.first, run.term);
-        }
-        *self = merged;
+        let mut merged = merge(runs.iter_after(start).collect()).into_iter();
+        let Some(oldest) = merged.next() else { return };
+        runs.packed.truncate(start);
+        runs.loose = ThinVec::new();
+        runs.last = oldest;
+        merged.for_each(|run| runs.push(run));
     }
 
     /// The term at `index`.
     pub(crate) fn get(&self, index: u64) -> Option<u64> {
-        let TermRun { first, term } = self.last?;
-        if first <= index {
-            return Some(term);
+        let runs = self.0.as_ref()?;
+        if runs.last.first <= index {
+            return Some(runs.last.term);
         }
-        let after = self.earlier.partition_point(|runs| runs.first() <= index);
-        self.earlier.get(after.checked_sub(1)?).map(|runs| runs.term(index))
+        if let Some(n) = runs.loose.partition_point(|run| run.first <= index).checked_sub(1) {
+            return runs.loose.get(n).map(|run| run.term);
+        }
+        let pack = runs.packed.get(runs.packs_up_to(index).checked_sub(1)?)?;
+        Some(pack.run(pack.position(index)).term)
     }
 
     /// The term of the last entry.
     pub(in crate::groups) fn last(&self) -> Option<u64> {
-        self.last.map(|run| run.term)
+        self.0.as_ref().map(|runs| runs.last.term)
     }
 
     /// Removes `index` and everything after it.
     pub(in crate::groups) fn cut_from(&mut self, index: u64) {
-        while self.last.is_some_and(|run| run.first >= index) {
-            self.last = self.pop_earlier();
+        while let Some(runs) = &mut self.0
+            && runs.last.first >= index
+        {
+            match runs.pop_earlier() {
+                Some(run) => runs.last = run,
+                None => self.clear(),
+            }
         }
     }
 
     /// Removes everything before `index`, which is in the range or right after its end.
     pub(in crate::groups) fn drop_below(&mut self, index: u64) {
-        let Some(last) = &mut self.last else { return };
-        if last.first <= index {
-            last.first = index;
-            self.earlier = ThinVec::new();
-            return;
-        }
-        let gone = self.earlier.iter().skip(1).take_while(|runs| runs.first() <= index).count();
-        self.earlier.drain(..gone);
-        if let Some(runs) = self.earlier.first_mut() {
-            runs.drop_below(index);
+        let Some(runs) = &mut self.0 else { return };
+        if runs.last.first <= index {
+            runs.packed = ThinVec::new();
+            runs.loose = ThinVec::new();
+            runs.last.first = index;
+        } else if let Some(gone) = runs.loose.partition_point(|run| run.first <= index).checked_sub(1) {
+            runs.packed = ThinVec::new();
+            runs.loose.drain(..gone);
+            if let Some(run) = runs.loose.first_mut() {
+                run.first = index;
+            }
+        } else if let Some(gone) = runs.packs_up_to(index).checked_sub(1) {
+            runs.packed.drain(..gone);
+            if let Some(pack) = runs.packed.first_mut() {
+                pack.drop_below(index);
+            }
         }
     }
 
     pub(in crate::groups) fn clear(&mut self) {
-        *self = Terms::default();
+        self.0 = None;
     }
 
     /// The runs of entries with the same term.
     pub(in crate::groups) fn runs(&self) -> impl Iterator<Item = TermRun> + '_ {
-        self.earlier.iter().flat_map(Runs::iter).chain(self.last)
+        self.0.iter().flat_map(|runs| runs.iter_after(0))
+    }
+
+    /// The indexes in this range at which a run begins.
+    pub(in crate::groups) fn run_starts(&self, range: &Range<u64>) -> impl Iterator<Item = u64> {
+        let near =
+            self.0.iter().flat_map(|runs| runs.iter_after(runs.packs_up_to(range.start).saturating_sub(1)));
+        near.map(|run| run.first)
+            .skip_while(|first| *first < range.start)
+            .take_while(|first| *first < range.end)
     }
 }
 
@@ -254,6 +273,12 @@ mod tests {
         assert_eq!(terms.runs().collect::<Vec<_>>(), TermRun::all(&[(1, 1), (4, 2), (9, 5), (12, 6)]));
     }
 
+    /// Every group has one, and so does every group of a batch.
+    #[test]
+    fn packing_adds_nothing_to_a_group_with_few_terms() {
+        assert_eq!(size_of::<Terms>(), size_of::<Option<TermRun>>() + size_of::<ThinVec<TermRun>>());
+    }
+
     /// Terms wrap, so they also fall.
     fn rises() -> impl Strategy<Value = u64> {
         prop_oneof![8 => 0u64..3, 2 => 0u64..1000, 1 => any::<u64>()]
@@ -261,6 +286,28 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn puts_match_a_map_of_terms(
+            puts in proptest::collection::vec((0u64..80, proptest::collection::vec(0u64..4, 1..12)), 1..40),
+        ) {
+            let mut map = std::collections::BTreeMap::new();
+            let mut terms = Terms::default();
+            for (first, list) in puts {
+                let range = first..first + list.len() as u64;
+                let mut runs: Vec<_> = range.clone().zip(&list).map(|(first, &term)| TermRun { first, term }).collect();
+                runs.dedup_by_key(|run| run.term);
+                terms.put(range.start, range.end, &runs);
+                map.extend(range.clone().zip(list));
+                for (index, want) in &map {
+                    prop_assert_eq!(terms.get(*index), Some(*want));
+                }
+                let all: Vec<_> = terms.runs().collect();
+                prop_assert!(all.is_sorted_by(|a, b| a.first < b.first && a.term != b.term));
+                let starts = all.iter().map(|run| run.first).filter(|first| range.contains(first));
+                prop_assert!(terms.run_starts(&range).eq(starts));
+            }
+        }
 
         #[test]
         fn runs_match_a_list_of_terms(

@@ -392,9 +392,8 @@ impl GroupContents {
         terms.put(first, end, &range.terms);
         // Terms are stored as runs of entries with the same term, so it is enough to compare the
         // beginnings of runs.
-        let begins: Vec<u64> = self.terms.runs().chain(terms.runs()).map(|run| run.first).collect();
         for held in self.positions.overlaps(first, end) {
-            let looked_at = begins.iter().copied().filter(|index| held.contains(index)).chain([held.start]);
+            let looked_at = self.terms.run_starts(&held).chain(terms.run_starts(&held)).chain([held.start]);
             for index in looked_at {
                 if self.terms.get(index) != terms.get(index) {
                     return Err(index);
