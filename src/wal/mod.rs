@@ -330,7 +330,22 @@ impl Wal {
         admit: impl FnMut() -> Result<(), E>,
         place: impl FnOnce(&Placement),
     ) -> Result<Option<Ticket>, E> {
-        self.log.pipeline.submit_waiting(batch.as_ref(), options, wait, admit, place)
+        self.submit_notifying(batch.as_ref(), options, wait, admit, place, |()| {})
+    }
+
+    /// Like [`Wal::submit_waiting`]. `notify` receives the result of `place` as soon as the lock is
+    /// released, before the calling thread writes the batch or prepares a segment.
+    #[inline]
+    pub(crate) fn submit_notifying<T, E: From<Error>>(
+        &self,
+        batch: &Batch,
+        options: SubmitOptions,
+        wait: Wait<'_, '_>,
+        admit: impl FnMut() -> Result<(), E>,
+        place: impl FnOnce(&Placement) -> T,
+        notify: impl FnOnce(T),
+    ) -> Result<Option<Ticket>, E> {
+        self.log.pipeline.submit_waiting(batch, options, wait, admit, place, notify)
     }
 
     /// Reads and verifies the record at `lsn`. A submitted record can be read before it is durable.

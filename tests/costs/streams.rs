@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::{Duration, SystemTime};
 
 use seawall::Options;
@@ -61,6 +62,40 @@ fn a_consumer_of_the_highest_index_learns_of_a_removal() {
     task.poll_pending(&mut waiting);
     log.remove_group(1).unwrap();
     assert!(task.was_woken());
+}
+
+/// Notes how many calls the disk had received when it was woken.
+struct CallsAtWake {
+    meter: Meter,
+    calls: AtomicU64,
+}
+
+impl Wake for CallsAtWake {
+    fn wake(self: Arc<Self>) {
+        self.calls.store(self.meter.calls.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+}
+
+/// Another thread can make the entry durable while the appender is stalled in a disk call.
+#[test]
+fn an_appender_wakes_consumers_before_its_own_io() {
+    let _alone = ALONE.lock();
+    let dir = tempfile::tempdir().unwrap();
+    let meter = Meter::default();
+    let wal = Options::new().threads(false).segment_size(256 << 10);
+    let log = GroupOptions::new().wal(wal).open_on(meter.disk(dir.path())).unwrap();
+    let group = log.create_group(1, None).unwrap();
+    let mut calls = 0;
+    for index in 0..20 {
+        let woken = Arc::new(CallsAtWake { meter: meter.clone(), calls: AtomicU64::new(u64::MAX) });
+        let waker = Waker::from(Arc::clone(&woken));
+        let mut waiting = Box::pin(group.wait_for_async(index));
+        assert!(waiting.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        calls += meter.cost_of(|| drop(group.write(&[[1; 8000]]).unwrap())).calls;
+        assert_eq!(woken.calls.load(Ordering::Relaxed), 0, "entry {index}");
+        log.sync().unwrap();
+    }
+    assert!(calls >= 20, "{calls}");
 }
 
 /// The heap of each of several reopened streams with this many records.

@@ -31,20 +31,25 @@ impl<'b> Submission<'b> {
     ) -> Result<Option<Ticket>> {
         let records = &self.staged.records;
         let wal = &self.store.wal;
-        let mut awaited = Vec::new();
         let mut grown = Vec::new();
-        let place = |at: &Placement| self.place(at, lost, &mut awaited, &mut grown);
-        let ticket = wal.submit_waiting(records, how, wait, || self.admit(), place)?;
+        let place = |at: &Placement| self.place(at, lost, &mut grown);
+        // Another thread may make the batch durable while this one is still busy with the disk.
+        let notify = |awaited| self.wake(awaited);
+        let ticket = wal.submit_notifying(records, how, wait, || self.admit(), place, notify)?;
         for group in grown {
             self.store.groups.measure_state(group, wal);
         }
+        Ok(ticket)
+    }
+
+    #[inline]
+    fn wake(&self, awaited: Vec<&SharedGroup>) {
         for group in awaited {
             // After a rewind, every waiting consumer must check its offset.
             group
                 .waiters
                 .wake(|| if self.rewinds(group) { u64::MAX } else { group.contents.read().reached() });
         }
-        Ok(ticket)
     }
 
     /// Checks that the names of the tagged groups (streams and their auxiliary groups) that the
@@ -113,15 +118,15 @@ impl<'b> Submission<'b> {
         self.staged.rewinds.iter().any(|rewind| rewind.group() == group.id)
     }
 
-    /// Applies the batch to the groups in memory, and adds those with waiting tasks to `awaited`.
+    /// Applies the batch to the groups in memory, and returns those with waiting tasks.
     /// It adds those whose State the codec must measure again to `grown`.
     fn place<'a>(
         &'a self,
         at: &Placement,
         lost: &mut dyn FnMut(u64, &State),
-        awaited: &mut Vec<&'a SharedGroup>,
         grown: &mut Vec<&'a SharedGroup>,
-    ) {
+    ) -> Vec<&'a SharedGroup> {
+        let mut awaited: Vec<&SharedGroup> = Vec::new();
         self.store.groups.recent.add(at, &self.staged.changes);
         let mut has_new_group = false;
         for (nth, in_batch) in self.staged.groups().iter().enumerate() {
@@ -182,6 +187,7 @@ impl<'b> Submission<'b> {
         }
         self.store.reserve.note_applied(&self.staged.changes);
         self.store.groups.count_applied();
+        awaited
     }
 
     fn place_log_keys(&self, at: &Placement) {

@@ -123,8 +123,7 @@ impl<'b> Wait<'_, 'b> {
 }
 
 impl Pipeline {
-    /// A blocking submit without the `admit` and `on_assigned` hooks of
-    /// [`Pipeline::submit_waiting`].
+    /// A blocking submit without the hooks of [`Pipeline::submit_waiting`].
     pub(crate) fn submit(self: &Arc<Self>, batch: &Batch, how: SubmitOptions) -> Result<Ticket> {
         Wait::block(|wait| self.submit_direct(batch, how, wait))
     }
@@ -137,7 +136,7 @@ impl Pipeline {
         wait: Wait<'_, '_>,
     ) -> Result<Option<Ticket>> {
         self.check_direct(batch)?;
-        self.submit_waiting(batch, how, wait, || Ok(()), |_| {})
+        self.submit_waiting(batch, how, wait, || Ok(()), |_| {}, |()| {})
     }
 
     /// Assigns a batch its LSNs and makes it readable: see
@@ -145,13 +144,16 @@ impl Pipeline {
     ///
     /// `admit` may reject the batch right before the assignment, and `on_assigned` receives the
     /// assigned LSNs. Both run under the commit lock, so no other batch is staged between them.
-    pub(crate) fn submit_waiting<E: From<Error>>(
+    /// `on_unlocked` receives the result of `on_assigned` once the lock is released, before this
+    /// thread does any further I/O.
+    pub(crate) fn submit_waiting<T, E: From<Error>>(
         self: &Arc<Self>,
         batch: &Batch,
         how: SubmitOptions,
         mut wait: Wait<'_, '_>,
         mut admit: impl FnMut() -> Result<(), E>,
-        on_assigned: impl FnOnce(&Placement),
+        on_assigned: impl FnOnce(&Placement) -> T,
+        on_unlocked: impl FnOnce(T),
     ) -> Result<Option<Ticket>, E> {
         self.check(batch)?;
         self.start_committer()?;
@@ -173,8 +175,9 @@ impl Pipeline {
             Wait::Never => self.stage_without_waiting(&mut state, batch, how, &mut admit),
             Wait::Task(submitter, _) => submitter.stage(&mut state, batch, how.pool(), &mut admit),
         };
+        let mut placed = None;
         if let Ok(Staged::Assigned(assigned)) = &staged {
-            on_assigned(&assigned.at);
+            placed = Some(on_assigned(&assigned.at));
             match flush {
                 Flush::ByCaller if blocks => {
                     state.leader_mut().cancel_sync_delay();
@@ -191,6 +194,9 @@ impl Pipeline {
             }
             (Wait::Task(submitter, _), _) => submitter.dequeue(state),
             _ => drop(state),
+        }
+        if let Some(placed) = placed {
+            on_unlocked(placed);
         }
         let Staged::Assigned(assigned) = staged? else { return Ok(None) };
         if flush == Flush::Soon {

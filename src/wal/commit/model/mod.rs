@@ -255,7 +255,14 @@ impl Log {
 
     /// Returns `None` if the submit would block.
     fn try_submit(&self, len: usize) -> Result<Option<Ticket>> {
-        self.pipeline.submit_waiting(&batch(len), SubmitOptions::new(), Wait::Never, || Ok(()), |_| {})
+        self.pipeline.submit_waiting(
+            &batch(len),
+            SubmitOptions::new(),
+            Wait::Never,
+            || Ok(()),
+            |_| {},
+            |()| {},
+        )
     }
 
     /// Registers a callback that checks the outcome, and counts it in `calls`.
