@@ -1,10 +1,15 @@
 //! Reading a whole log, or parts of it.
 
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use seawall::groups::GroupOptions;
-use seawall::io::sim::Rng;
+use seawall::io::sim::{Rng, SimDisk};
+use seawall::io::{Disk, File};
 use seawall::{Compression, LogView, Lsn, Options};
+use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor};
 
 use crate::{ALONE, Meter};
 
@@ -62,6 +67,47 @@ fn a_view_reads_ahead_only_for_a_sequential_reader() {
         if compression == Compression::Never {
             assert!(far.calls <= 2 * 40 && far.bytes_read < size / 10, "{far:?}");
         }
+    }
+}
+
+#[derive(Clone, Default)]
+struct FailedReads(Arc<AtomicUsize>);
+
+impl Interceptor for FailedReads {
+    fn read_at(&self, file: &dyn File, _: &str, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        let result = file.read_at(buf, offset);
+        self.0.fetch_add(usize::from(result.is_err()), Ordering::Relaxed);
+        result
+    }
+}
+
+/// A drive can take seconds to fail a read.
+#[test]
+fn a_view_does_not_read_ahead_into_a_bad_sector_again() {
+    let _alone = ALONE.lock();
+    for (len, sector) in [(100, 5), (100, 90), (3000, 40)] {
+        let sim = SimDisk::new();
+        let options = Options::new().threads(false).compression(Compression::Never);
+        let options = options.segment_size(1 << 20).first_segment_size(1 << 20);
+        let wal = options.open_on(Arc::new(sim.clone())).unwrap();
+        let mut batch = wal.batch();
+        for _ in 0..500_000 / len {
+            batch.push(vec![7; len]);
+        }
+        wal.commit(batch).unwrap();
+        wal.close().unwrap();
+        let failed = FailedReads::default();
+        let disk: Arc<dyn Disk> = InterceptedDisk::wrap(Arc::new(sim.clone()), failed.clone());
+        let view = LogView::open_on(&disk).unwrap();
+        let segment = view.segments().iter().max_by_key(|segment| segment.used_bytes()).unwrap();
+        let lsns: Vec<Lsn> = segment.heads().map(|head| head.unwrap().lsn).collect();
+
+        sim.break_sector(segment.file_name(), sector);
+        let lost = lsns.iter().filter(|lsn| segment.read(**lsn).is_err()).count();
+        let failed = failed.0.load(Ordering::Relaxed);
+        println!("records of {len} bytes, sector {sector}: {lost} lost, {failed} failed reads");
+        assert!((1..=4096 / len + 2).contains(&lost), "{lost}");
+        assert!(failed <= lost + 5, "{failed} failed reads for {lost} records");
     }
 }
 

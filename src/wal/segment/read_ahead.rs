@@ -10,6 +10,7 @@
 //! fails its checksum may succeed next time.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use super::{Segment, SegmentReader};
@@ -26,10 +27,13 @@ struct Window {
     segment: u64,
     offset: u64,
     bytes: Vec<u8>,
+    /// The file offsets of the last fill that failed in this segment. Reads that begin there bypass
+    /// the window, because a drive can take seconds each time it fails to read a sector.
+    failed: Range<u64>,
 }
 
 thread_local! {
-    static WINDOW: RefCell<Window> = const { RefCell::new(Window { segment: 0, offset: 0, bytes: Vec::new() }) };
+    static WINDOW: RefCell<Window> = const { RefCell::new(Window { segment: 0, offset: 0, bytes: Vec::new(), failed: 0..0 }) };
 }
 
 impl Window {
@@ -47,13 +51,22 @@ impl Window {
 
     /// Reads at least `len` bytes at `offset`, if the file has them and the read succeeds.
     fn fill(&mut self, segment: &Segment, offset: u64, len: usize) {
+        if self.segment != segment.number {
+            self.failed = 0..0;
+        } else if self.failed.contains(&offset) {
+            return;
+        }
         // The next record may lie behind a block's padding.
         let is_sequential = self.position(segment, offset).is_some_and(|at| at < self.bytes.len() + PAGE);
         let wanted = if is_sequential { 2 * self.bytes.len() } else { 0 };
         self.bytes.resize(wanted.max(len).clamp(MIN_WINDOW, MAX_WINDOW), 0);
-        // The error may concern only bytes that nobody asked for. The caller's own read tells.
-        let read = segment.file.read_at(&mut self.bytes, offset).unwrap_or(0);
-        self.bytes.truncate(read);
+        if let Ok(read) = segment.file.read_at(&mut self.bytes, offset) {
+            self.bytes.truncate(read);
+        } else {
+            // The error may concern only bytes that nobody asked for. The caller's own read tells.
+            self.failed = offset..offset.saturating_add(self.bytes.len() as u64);
+            self.bytes.clear();
+        }
         self.segment = segment.number;
         self.offset = offset;
     }
