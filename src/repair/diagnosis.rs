@@ -49,11 +49,17 @@ pub struct Request {
     pub oldest: Option<SegmentId>,
 }
 
+impl Request {
+    fn may_rebuild_superblock(&self) -> bool {
+        matches!(self.only, None | Some(Only::Cut))
+    }
+}
+
 /// The one kind of step that a restricted plan may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Only {
-    /// Truncate the log at the first corruption.
+    /// Truncate the log at the first corruption, under a new superblock if that is lost.
     Cut,
     /// Drop the groups that need corrupt data.
     DropGroups,
@@ -104,7 +110,7 @@ impl Diagnosis {
     pub fn of(disk: &Arc<dyn Disk>, request: Request) -> Result<Diagnosis> {
         let mut foreign_superblock = None;
         let (problems, found) = match SuperblockFile::read(disk) {
-            Ok(superblock) if request.only.is_none() && is_of_another_log(disk, &superblock) => {
+            Ok(superblock) if request.may_rebuild_superblock() && is_of_another_log(disk, &superblock) => {
                 foreign_superblock = Some(superblock.uuid);
                 (vec![unusable_superblock(disk)], None)
             }
@@ -137,6 +143,7 @@ impl Diagnosis {
         if !diagnosis.problems.is_empty() {
             match diagnosis.request.only {
                 None => diagnosis.restore_files()?,
+                Some(_) if diagnosis.is_superblock_lost() => diagnosis.settle_superblock()?,
                 Some(_) => diagnosis.overlay.set_superblock(diagnosis.superblock),
             }
         }
@@ -489,7 +496,7 @@ fn no_segment(disk: &Arc<dyn Disk>) -> Error {
 /// The corruption of a log whose superblock could not be read because of `error`. Returns the error
 /// if the plan cannot rebuild that superblock.
 fn lost_superblock(disk: &Arc<dyn Disk>, request: &Request, error: Error) -> Result<Vec<Corruption>> {
-    let may_rebuild = request.only.is_none();
+    let may_rebuild = request.may_rebuild_superblock();
     match (&error, Dirs::of(disk).standby()) {
         // A new superblock would turn the part that was copied into a log that looks whole.
         (Error::Corruption(c), _) if c.is_unfinished_copy() => Err(error),

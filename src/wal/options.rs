@@ -403,7 +403,7 @@ impl Options {
     /// first moved to the primary directory. If it is lost, so are the records that were
     /// acknowledged on it; [`Recovery::lost_standby`](crate::Recovery::lost_standby) reports that.
     /// If it held segments older than the primary's newest, opening fails and the log must be
-    /// repaired with `seawall repair DIR --give-up-standby`.
+    /// repaired with `seawall repair DIR --give-up-standby --yes --accept-loss`.
     #[must_use]
     pub const fn give_up_standby(mut self, yes: bool) -> Self {
         self.detach_standby = yes;

@@ -29,14 +29,14 @@ pub(crate) struct Args {
     pub(super) yes: bool,
     /// With --yes: also apply the steps that lose data. With --undo: discard what was written since
     /// the repair
-    #[arg(long, conflicts_with = "give_up_standby")]
+    #[arg(long)]
     pub(super) accept_loss: bool,
     /// If the superblock is lost: the owner of the log (for a Raft log: its node id); the segments
     /// do not record it
-    #[arg(long, conflicts_with_all = ["cut", "undo"])]
+    #[arg(long, conflicts_with = "undo")]
     pub(super) owner: Option<u64>,
     /// The log's standby directory, if the superblock that recorded it is lost
-    #[arg(long, value_name = "DIR", conflicts_with = "cut")]
+    #[arg(long, value_name = "DIR")]
     pub(super) standby: Option<PathBuf>,
     /// Make the log begin with the segment that has this number, if the superblock or an older
     /// segment is corrupt or missing. Older segments are discarded
@@ -51,12 +51,12 @@ pub(crate) struct Args {
     #[arg(long)]
     pub(super) undo_dir: Option<PathBuf>,
     /// Detach the log's standby. If the standby is lost, so is the data acknowledged while the log
-    /// wrote there. If it is present, its segments are moved into the log's directory. This cannot
-    /// be undone
+    /// wrote there, which needs --accept-loss. If it is present, its segments are moved into the
+    /// log's directory. This cannot be undone
     #[arg(long)]
     pub(super) give_up_standby: bool,
     /// Instead of the plan, truncate the log at the first corruption, and discard everything after
-    /// it. This needs no codec
+    /// it. A lost superblock is rebuilt first. This needs no codec
     #[arg(long)]
     pub(super) cut: bool,
 }

@@ -7,6 +7,7 @@ use seawall::{Error, LogView, Lsn, Options, Wal};
 use serde_json::json;
 
 use super::args::Args;
+use super::outcome::Condition;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::open_log_view;
@@ -16,6 +17,8 @@ use crate::output::{Format, say};
 struct Standby {
     dir: PathBuf,
     is_there: bool,
+    /// It is missing, and may have held acknowledged records.
+    is_loss: bool,
 }
 
 fn standby(args: &Args) -> Result<Option<Standby>, Failure> {
@@ -32,7 +35,7 @@ fn standby(args: &Args) -> Result<Option<Standby>, Failure> {
         Err(e) => return Err(e.into()),
     };
     let named = seawall::standby_of(&seawall::open_log(&args.dir)?);
-    Ok(named.map(|(dir, _)| Standby { dir, is_there }))
+    Ok(named.map(|(dir, is_unused)| Standby { dir, is_there, is_loss: !is_there && !is_unused }))
 }
 
 /// A log that lacks its standby cannot be viewed, so only the open shows whether it is encrypted.
@@ -46,9 +49,11 @@ fn open_detached(dir: &Path) -> seawall::Result<Wal> {
 
 pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
     let found = standby(args)?;
+    let is_loss = found.as_ref().is_some_and(|standby| standby.is_loss);
+    let applies = args.yes && (args.accept_loss || !is_loss);
     // An application whose log needs its own codec can detach the standby itself, with
     // `Options::give_up_standby`.
-    let opened = match args.yes && found.is_some() {
+    let opened = match applies && found.is_some() {
         true => Some(open_detached(&args.dir)),
         false => None,
     };
@@ -68,22 +73,32 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
         Some(Err(e)) => return Err(e.into()),
         None => (None, None),
     };
-    let health = if damage.is_some() { Health::Damaged } else { Health::Good };
+    let condition = if damage.is_some() {
+        Condition::StillCorrupt
+    } else if is_loss && !applies {
+        Condition::Unchanged
+    } else {
+        // An open does not read the segments that have a footer.
+        super::condition(args, format)?
+    };
     if format == Format::Json {
         let dir = found.as_ref().map(|standby| standby.dir.display().to_string());
         let is_there = found.map(|standby| standby.is_there);
         say!(
             "{:#}",
-            json!({ "standby": dir, "is_there": is_there, "done": args.yes, "end_lsn": end.map(Lsn::get), "damage": damage.map(|d| d.to_string()) })
+            json!({ "standby": dir, "is_there": is_there, "done": applies, "end_lsn": end.map(Lsn::get), "damage": damage.map(|d| d.to_string()) })
         );
-        return Ok(health);
+        return super::exit_status(condition);
     }
     match &found {
         None => say!("{}: this log has no standby", args.dir.display()),
-        Some(Standby { dir, is_there: true }) => {
+        Some(Standby { dir, is_there: true, .. }) => {
             say!("the segments in the standby {} move into {}", dir.display(), args.dir.display())
         }
-        Some(Standby { dir, is_there: false }) => {
+        Some(Standby { dir, is_loss: false, .. }) => {
+            say!("the standby {} is missing, but held none of the log's records", dir.display())
+        }
+        Some(Standby { dir, is_loss: true, .. }) => {
             say!(
                 "the standby {} is missing: the data acknowledged while the log wrote there is lost",
                 dir.display()
@@ -91,19 +106,20 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
             say!(
                 "a Raft member then must not vote until it has caught up, so its next start marks its groups"
             );
-            if !args.yes {
+            if !applies {
                 say!("if it can be mounted again, nothing is lost");
             }
         }
     }
     match (end, &damage) {
         (Some(end), _) => say!("the log has one directory now, and ends at LSN {end}"),
-        (_, Some(damage)) => {
-            say!("the log has one directory now, and segments are missing: {damage}");
-            say!("see what can be kept:\n  {}", crate::phrases::repair_command(&args.dir));
-        }
+        (_, Some(damage)) => say!("the log has one directory now, and segments are missing: {damage}"),
+        _ if is_loss => say!("nothing was changed; add --yes --accept-loss to apply"),
         _ if found.is_some() => say!("nothing was changed; add --yes to apply"),
         _ => {}
     }
-    Ok(health)
+    if condition == Condition::StillCorrupt {
+        say!("the log is corrupt; see what can be kept:\n  {}", crate::phrases::repair_command(&args.dir));
+    }
+    super::exit_status(condition)
 }

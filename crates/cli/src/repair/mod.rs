@@ -59,7 +59,11 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         crate::output::flush();
         log_and_undo_dirs::finish_losses(planned.unfinished_losses());
     }
-    match outcome.condition {
+    exit_status(outcome.condition)
+}
+
+fn exit_status(condition: Condition) -> Result<Health, Failure> {
+    match condition {
         Condition::Verifies => Ok(Health::Good),
         Condition::StillCorrupt | Condition::Unchanged => Ok(Health::Damaged),
         Condition::Unchecked => {

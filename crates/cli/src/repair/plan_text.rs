@@ -338,9 +338,9 @@ fn print_cut(args: &Args, planned: &Planned) {
     if plan.has_loss() && planned.kind() != Kind::Records {
         say!("`{}` shows a repair that may lose less", repair_command(&args.dir));
     }
-    let mut lines = Vec::new();
+    let mut lines = planned.superblock().map_or(Vec::new(), |new| superblock(planned, new));
     if let Some(cut) = planned.cut() {
-        if cut.loss().is_some() && cut.opens_as_it_is() {
+        if cut.loss().is_some() && planned.opened_before() {
             let warning = "this log opens as it is, and only reads of the corrupt part fail: --cut discards more than that";
             lines.push(style::wrong(warning));
         }

@@ -149,7 +149,7 @@ impl Planned {
             next_step: NextStep::of(dir, &plan, &unfinished_losses),
             unfinished_losses,
             opened_before: match cut.filter(|_| is_cut) {
-                Some(cut) => cut.opens_as_it_is(),
+                Some(cut) => cut.opens_as_it_is() && !plan.diagnosis().is_superblock_lost(),
                 None => opens(&open(dir)?, kind, is_refused),
             },
             plan,

@@ -336,8 +336,13 @@ fn detaching_a_lost_standby() {
     let repair = |dir: &Path, args: &[&str]| {
         documents(&[&["repair", dir.to_str().unwrap(), "--give-up-standby"], args].concat())
     };
-    let found =
-        [repair(&copy, &[]), repair(&copy, &["--yes"]), repair(&copy, &[]), repair(&log, &[])].concat();
+    let found = [
+        repair(&copy, &[]),
+        repair(&copy, &["--yes", "--accept-loss"]),
+        repair(&copy, &[]),
+        repair(&log, &[]),
+    ]
+    .concat();
     assert_eq!(found[0]["is_there"], false, "{found:?}");
     assert!(found[1]["end_lsn"].as_u64() > Some(0), "{found:?}");
     assert_eq!((&found[2]["standby"], &found[3]["is_there"]), (&Value::Null, &json!(true)), "{found:?}");

@@ -34,7 +34,7 @@ fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// Corrupts the record at this LSN.
-fn corrupt_record(dir: &Path, lsn: seawall::Lsn) {
+pub fn corrupt_record(dir: &Path, lsn: seawall::Lsn) {
     let view = LogView::open(dir).unwrap();
     let segment = view.segments().iter().find(|s| s.first_lsn() <= lsn && lsn < s.end_lsn()).unwrap();
     let path = dir.join(segment.file_name());
@@ -79,7 +79,7 @@ fn a_plain_log_is_truncated_appended_to_and_restored() {
     }
     for args in [
         vec!["repair", &at, "--cut", "--undo"],
-        vec!["repair", &at, "--cut", "--owner", "3"],
+        vec!["repair", &at, "--cut", "--oldest", "3"],
         vec!["repair", &at, "--cut", "--yes", "--dry-run"],
     ] {
         assert_eq!(seawall(&args).status.code(), Some(2), "{args:?}");
@@ -109,6 +109,34 @@ fn a_plain_log_is_truncated_appended_to_and_restored() {
     // There is nothing more to undo.
     let again = seawall(&["repair", &at, "--undo", "--yes"]);
     assert_eq!(again.status.code(), Some(2), "{}", text(&again));
+}
+
+#[test]
+fn a_truncation_rebuilds_a_lost_superblock() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = dir.path().to_str().unwrap();
+    let options = Options::new().segment_size(64 << 10).owner(3);
+    let wal = options.clone().open(dir.path()).unwrap();
+    let lsns: Vec<_> = (0..60).map(|_| wal.append([b'.'; 3000]).unwrap()).collect();
+    wal.close().unwrap();
+    drop(wal);
+    corrupt_record(dir.path(), lsns[5]);
+    std::fs::remove_file(dir.path().join("superblock")).unwrap();
+    assert!(text(&seawall(&["repair", at])).contains("use --cut"));
+
+    let before = contents(dir.path());
+    let refused = seawall(&["repair", at, "--cut", "--owner", "3", "--yes"]);
+    assert_eq!(refused.status.code(), Some(1), "{}", text(&refused));
+    assert!(text(&refused).contains("write a new superblock") && !text(&refused).contains("opens as it is"));
+    assert!(contents(dir.path()) == before);
+
+    let cut = ["repair", at, "--cut", "--owner", "3", "--yes", "--accept-loss"];
+    for args in [&cut[..], &["repair", at, "--undo", "--yes"], &cut] {
+        let output = seawall(args);
+        assert_eq!(output.status.code(), Some(0), "{args:?}: {}", text(&output));
+    }
+    assert!(options.clone().owner(4).open(dir.path()).is_err());
+    assert_eq!(options.open(dir.path()).unwrap().iter().count(), 5);
 }
 
 #[test]
@@ -395,7 +423,7 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     assert!(refused.contains("superblock"), "{refused}");
     // Only the library knows that this is a Raft member, so the tool's advice covers both cases.
     let (diagnosis, _) = refused.split_once("replace this member").unwrap();
-    for args in [vec!["verify", &at], vec!["groups", &at], vec!["repair", &at, "--cut"]] {
+    for args in [vec!["verify", &at], vec!["groups", &at]] {
         let output = seawall(&args);
         assert_eq!(output.status.code(), Some(1), "{args:?}: {}", text(&output));
         for part in [diagnosis, "replace the member", "`seawall repair "] {

@@ -75,6 +75,49 @@ fn an_unreadable_standby_is_not_detached() {
     assert_eq!(Options::new().open(&first).unwrap().iter().count(), 40);
 }
 
+fn give_up_standby(log: &Path, flags: &[&str], status: i32) -> String {
+    let output = seawall(&[&["repair", log.to_str().unwrap(), "--give-up-standby"], flags].concat());
+    assert_eq!(output.status.code(), Some(status), "{}", text(&output));
+    text(&output)
+}
+
+#[test]
+fn a_missing_standby_with_records_is_detached_only_if_the_loss_is_accepted() {
+    let dir = quick_dir();
+    drop(log_in_two_directories(dir.path()));
+    let [first, second, away] = ["first", "second", "away"].map(|name| dir.path().join(name));
+    std::fs::rename(&second, &away).unwrap();
+    for flags in [&[][..], &["--yes"], &["--accept-loss"]] {
+        assert!(give_up_standby(&first, flags, 1).contains("add --yes --accept-loss"));
+    }
+    std::fs::rename(&away, &second).unwrap();
+    assert!(text(&seawall(&["verify", first.to_str().unwrap()])).contains("40 records verified"));
+
+    std::fs::remove_dir_all(&second).unwrap();
+    let output = seawall(&["repair", first.to_str().unwrap(), "--give-up-standby", "--yes", "--accept-loss"]);
+    assert!(text(&output).contains("has one directory now"), "{}", text(&output));
+    assert_eq!(output.status.code(), seawall(&["verify", first.to_str().unwrap()]).status.code());
+}
+
+#[test]
+fn an_unused_standby_is_detached_without_a_loss_and_the_status_shows_corruption() {
+    for is_corrupt in [false, true] {
+        let dir = quick_dir();
+        let [log, standby] = ["log", "standby"].map(|name| dir.path().join(name));
+        let wal = Options::new().segment_size(64 << 10).standby(&standby).open(&log).unwrap();
+        let lsns: Vec<_> = (0..60).map(|_| wal.append([b'.'; 3000]).unwrap()).collect();
+        wal.close().unwrap();
+        drop(wal);
+        if is_corrupt {
+            crate::repair::corrupt_record(&log, lsns[1]);
+        }
+        std::fs::remove_dir_all(&standby).unwrap();
+        let status = i32::from(is_corrupt);
+        assert!(give_up_standby(&log, &["--yes"], status).contains("has one directory now"));
+        assert!(give_up_standby(&log, &["--yes"], status).contains("has no standby"));
+    }
+}
+
 #[test]
 fn verify_examines_a_moved_pair() {
     let dir = quick_dir();

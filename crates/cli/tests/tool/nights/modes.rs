@@ -8,7 +8,7 @@ use super::operator::Session;
 use super::world::{NODE, World};
 use super::{has_lost_the_evidence, promises};
 
-const MODES: [&str; 2] = ["--cut --accept-loss", "--accept-loss --owner 1 --oldest"];
+const MODES: [&str; 2] = ["--cut --accept-loss --owner 1", "--accept-loss --owner 1 --oldest"];
 
 fn command(world: &World, rng: &mut Rng) -> Vec<String> {
     let mode = MODES[rng.below(MODES.len() as u64) as usize];
@@ -19,7 +19,7 @@ fn command(world: &World, rng: &mut Rng) -> Vec<String> {
         let (number, _) = segment.file_name().unwrap().to_str().unwrap().split_once('-').unwrap();
         args.push(number.to_owned());
     }
-    if world.setup.has_standby && mode.ends_with("--oldest") {
+    if world.setup.has_standby {
         args.extend(["--standby".to_owned(), world.path("standby").display().to_string()]);
     }
     if world.setup.is_encrypted {

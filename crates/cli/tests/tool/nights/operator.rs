@@ -50,7 +50,7 @@ impl Session {
         if world.files().keys().any(|name| name.starts_with("standby/") && name.ends_with(".seg")) {
             return Err("the CLI offers to give up a standby that has segments".to_owned());
         }
-        command.extend(["--give-up-standby".to_owned(), "--yes".to_owned()]);
+        command.extend(["--give-up-standby", "--yes", "--accept-loss"].map(str::to_owned));
         match self.run(&command).0 {
             0 | 1 => Ok(()),
             status => Err(format!("giving up the standby exits with {status}")),

@@ -303,7 +303,7 @@ impl Search {
         world.remove("standby");
         match world.options().clone().give_up_standby(true).open(world.path("log")) {
             Ok(wal) => wal.close().unwrap(),
-            Err(Error::Corruption(_)) => drop(world.run("repair /log --give-up-standby --yes")),
+            Err(Error::Corruption(_)) => drop(world.run("repair /log --give-up-standby --yes --accept-loss")),
             Err(e) => panic!("{e}"),
         }
         self.is_disturbed = true;
