@@ -247,6 +247,12 @@ impl Cluster {
             .find_map(|peer| peer.error.as_deref())
     }
 
+    /// Whether a host that has answered has a connection to host `id`.
+    pub fn is_connected_to(&self, id: u64) -> bool {
+        let mut peers = self.hosts.values().flat_map(|host| &host.overview.peers);
+        peers.any(|peer| peer.id == id && peer.is_connected)
+    }
+
     /// One of these hosts whose connection to host `id` has a fault.
     pub fn complainant(&self, id: u64, among: &[u64], has_fault: fn(&PeerOverview) -> bool) -> Option<u64> {
         let complains = |other: &u64| {

@@ -73,6 +73,11 @@ pub enum EvacuationError {
          the command again"
     )]
     Unasked { host: u64, unasked: Vec<u64> },
+    #[error(
+        "host {host} is running but did not answer, and may have the only copy of a group: add its endpoint, and \
+         run the command again"
+    )]
+    RunningUnasked { host: u64 },
     #[error(transparent)]
     Plan(#[from] PlanError),
 }
@@ -91,6 +96,8 @@ pub struct Evacuation {
     destination: NewHosts,
     phase: EvacuationPhase,
     rounds: usize,
+    /// The host has listed its groups, even if it has stopped since.
+    was_asked: bool,
     /// From then on, no founding waits for the host.
     unblocked_at: Instant,
     /// A lagging replica may still show the host in these. A second plan for such a group could
@@ -125,12 +132,14 @@ impl Evacuation {
             NewHosts::One(new) => plan::check_hosts(cluster, Some(host), new)?,
             NewHosts::Emptiest => plan::check_known(cluster, host)?,
         }
-        let is_unnoticed = !cluster.hosts.contains_key(&host) && cluster.why_down(host).is_none();
+        let was_asked = cluster.hosts.contains_key(&host);
+        let is_unnoticed = !was_asked && (cluster.why_down(host).is_none() || cluster.is_connected_to(host));
         let mut evacuation = Evacuation {
             host,
             destination,
             phase: EvacuationPhase::Moved,
             rounds: 0,
+            was_asked,
             unblocked_at: if is_unnoticed { now + FAILURE_DETECTION_TIME } else { now },
             moved: BTreeSet::new(),
             awaited: BTreeSet::new(),
@@ -138,7 +147,7 @@ impl Evacuation {
             stalled: BTreeSet::new(),
         };
         let mut plan = evacuation.plan_round(cluster, evacuation.due(cluster))?;
-        if !cluster.hosts.contains_key(&host) {
+        if !was_asked {
             plan.hint = Some(format!(
                 "host {host} did not answer, so a group whose only copy is there was not seen. Keep its disk until \
                  `status` counts all your groups; `seawall groups DIR` lists those on it"
@@ -258,6 +267,11 @@ impl Evacuation {
         if !has_answered && !unasked.is_empty() {
             return Err(EvacuationError::Unasked { host, unasked });
         }
+
+        // The pause has outlasted every connection to a host that was dead at the start.
+        if !self.was_asked && !has_answered && cluster.is_connected_to(host) {
+            return Err(EvacuationError::RunningUnasked { host });
+        }
         Ok(())
     }
 }
@@ -266,6 +280,7 @@ impl Evacuation {
 mod tests {
     use super::*;
     use crate::admin::cluster::AnsweringHost;
+    use crate::admin::overview::PeerOverview;
     use crate::admin::{AdminClient, HostOverview};
 
     /// Only host 1 answers. It leads groups 1, 2 and so on, which are being founded if they have no
@@ -305,6 +320,45 @@ mod tests {
         answers.push(&[&[1, 3], &[]]);
         answers.push(&[&[1, 3], &[1, 2]]);
         assert_eq!(decision(&answers).unwrap(), Next::Move(plan::of_replace(&[2], 2, 3).changes));
+    }
+
+    /// The last decision about host 2, which has left all known groups, if host 1 stays connected to
+    /// it for this long. Host 3 cannot reach it.
+    fn decision_if_connected_for(seconds: u64) -> Result<Next, EvacuationError> {
+        let cluster_at = |second: u64| {
+            let connected = PeerOverview {
+                id: 2,
+                address: "host 2".to_owned(),
+                error: None,
+                is_connected: second < seconds,
+                is_silent: false,
+                is_congested: false,
+                is_former: false,
+            };
+            let error = Some("refused".to_owned());
+            let refused = PeerOverview { error, is_connected: false, ..connected.clone() };
+            let answer = |id, peer| AnsweringHost {
+                client: AdminClient::new("unused"),
+                overview: HostOverview { id, peers: vec![peer], ..HostOverview::default() },
+            };
+            Cluster::merge(vec![answer(1, connected), answer(3, refused)], Vec::new()).unwrap()
+        };
+        let began = Instant::now();
+        let (mut evacuation, _) = Evacuation::begin(&cluster_at(0), 2, NewHosts::One(3), began)?;
+        for second in 0..60 {
+            match evacuation.next(&cluster_at(second), began + Duration::from_secs(second))? {
+                Next::Wait => {}
+                next => return Ok(next),
+            }
+        }
+        Ok(Next::Wait)
+    }
+
+    #[test]
+    fn a_host_that_did_not_answer_is_called_empty_only_if_it_is_dead() {
+        assert_eq!(decision_if_connected_for(0).unwrap(), Next::Done);
+        assert_eq!(decision_if_connected_for(FAILURE_DETECTION_TIME.as_secs()).unwrap(), Next::Done);
+        assert!(matches!(decision_if_connected_for(60), Err(EvacuationError::RunningUnasked { host: 2 })));
     }
 
     #[test]

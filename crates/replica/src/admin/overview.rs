@@ -58,6 +58,9 @@ pub struct PeerOverview {
     pub address: String,
     /// Why it cannot be reached.
     pub error: Option<String>,
+    /// This host has a connection to it. A peer that was never called has neither this nor an error.
+    #[serde(default)]
+    pub is_connected: bool,
     /// It votes in a group of this host, and none of its heartbeats has arrived during the call.
     pub is_silent: bool,
     /// It votes in a group of this host, and an entry would not have reached it during the call.
@@ -143,6 +146,7 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
             id,
             address: network.address(id)?,
             error: network.error(id),
+            is_connected: network.is_connected(id),
             is_silent: laggards.is_silent(id),
             is_congested: laggards.is_congested(id),
         })

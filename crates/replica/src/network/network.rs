@@ -294,6 +294,11 @@ impl Network {
         self.peer(id).is_some_and(|peer| peer.is_former())
     }
 
+    #[cfg(feature = "admin")]
+    pub(crate) fn is_connected(&self, id: u64) -> bool {
+        self.peer(id).is_some_and(|peer| peer.connected_start().is_some())
+    }
+
     pub(crate) fn is_listening(&self, id: u64) -> bool {
         self.peer(id).is_some_and(|peer| peer.is_listening())
     }
