@@ -137,12 +137,14 @@ groups:
       # For causes that come and go, such as a lack of file descriptors, and for stalled state machines.
       - alert: SeawallReplicaCommandsFail
         expr: >-
-          increase(seawall_replica_proposals_total{outcome=~"unavailable|undecided"}[5m]) > 0
-          unless ignoring (outcome) increase(seawall_replica_proposals_total{outcome="applied"}[5m]) > 0
-        for: 5m
+          sum without (outcome) (rate(seawall_replica_proposals_total{outcome=~"unavailable|undecided"}[5m]))
+          / sum without (outcome) (rate(seawall_replica_proposals_total{outcome=~"unavailable|undecided|applied"}[5m]))
+          > 0.5
+        # Longer than the range, in which a single failure on an idle host keeps the ratio at 1.
+        for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "All commands on {{ $labels.instance }} have failed for ten minutes"
+          summary: "Most commands on {{ $labels.instance }} keep failing"
           description: "`seawall cluster status` names the cause."
 
       - alert: SeawallReplicaNoSpace

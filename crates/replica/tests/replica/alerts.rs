@@ -134,7 +134,7 @@ async fn a_healthy_cluster_is_quiet_and_dead_hosts_are_not() {
     cluster.kill(first, CrashStyle::KeepAll);
     sleep(Duration::from_secs(15)).await;
     assert_firing(&recorder, &["ReplicaDegraded", "ReplicaPeerUnreachable"]);
-    // Timeouts beside commands that succeed page nobody.
+    // Timeouts beside as many commands that succeed page nobody.
     let some_time_out = async || {
         let replica = cluster.replica(second);
         replica.within(Duration::ZERO).propose(Note(1, 0)).await.unwrap_err();
@@ -274,6 +274,29 @@ async fn commands_that_are_refused_for_space_page_although_no_disk_is_full() {
     assert_firing(&recorder, &["ReplicaNearlyFull"]);
     let append = async || shortages::assert_lacks_space(brokers[0].topic.propose(vec![1]).await);
     assert_firing_after(&scrapes(&recorder, append).await, &["ReplicaNearlyFull", "ReplicaNoSpace"]);
+}
+
+/// The scrapes of a host whose counts of applied and undecided commands depend on the minute.
+fn proposals(applied: fn(usize) -> usize, undecided: fn(usize) -> usize) -> Vec<BTreeMap<String, String>> {
+    let sample = |outcome: &str, count: usize| {
+        (format!("seawall_replica_proposals_total{{outcome=\"{outcome}\"}}"), count.to_string())
+    };
+    let scrape = |minute| [sample("applied", applied(minute)), sample("undecided", undecided(minute))].into();
+    (0..SCRAPES).map(scrape).collect()
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn a_group_that_fails_pages_although_another_works() {
+    assert_fires(&proposals(|minute| minute, |minute| 1000 * minute), "ReplicaCommandsFail");
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn a_short_burst_of_failures_on_an_idle_host_pages_nobody() {
+    // The failures are spread over three scrapes, and the last is about to leave the range.
+    let undecided = |minute: usize| minute.saturating_sub(54).min(3);
+    assert_firing_among("ReplicaCommandsFail", &proposals(|_| 5, undecided), &[]);
 }
 
 #[tokio::test(start_paused = true)]
