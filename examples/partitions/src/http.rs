@@ -100,6 +100,7 @@ async fn route(broker: &Broker, partition: u64, uri: &Uri) -> Reply<Stream> {
 }
 
 #[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Origin {
     producer: Option<u64>,
     #[serde(default)]
@@ -162,21 +163,24 @@ async fn delete_replica(State(broker): State<Broker>, Path(id): Path<u64>) -> Re
 }
 
 #[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
 struct NewTopic {
     partitions: u64,
+    retain_bytes: Option<u64>,
+    retain_seconds: Option<u64>,
 }
 
 async fn create_topic(
     State(broker): State<Broker>,
     Path(name): Path<String>,
-    Query(NewTopic { partitions }): Query<NewTopic>,
-    Query(retention): Query<Retention>,
+    Query(NewTopic { partitions, retain_bytes, retain_seconds }): Query<NewTopic>,
 ) -> Reply<Json<Option<Topic>>> {
     if !(1..=MAX_PARTITIONS).contains(&partitions) {
         return Err(reject(StatusCode::BAD_REQUEST, format!("a topic has 1 to {MAX_PARTITIONS} partitions")));
     }
     topics(&broker).await?;
     let hosts = hosts_for_new_topic(&broker).await?;
+    let retention = Retention { retain_bytes, retain_seconds };
     broker.metadata.propose(Change::CreateTopic { name: name.clone(), partitions, retention, hosts }).await?;
     // A client must not use a partition before the catalog has recorded its founding.
     let created = broker.metadata.wait_for(|it| match it.state.topics.get(&name) {
@@ -200,14 +204,23 @@ async fn list_topics(State(broker): State<Broker>) -> Reply<Json<BTreeMap<String
     Ok(Json(topics(&broker).await?))
 }
 
+/// A missing limit is removed, so a misspelt one must be refused.
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewLimits {
+    retain_bytes: Option<u64>,
+    retain_seconds: Option<u64>,
+}
+
 async fn set_retention(
     State(broker): State<Broker>,
     Path(name): Path<String>,
-    Query(retention): Query<Retention>,
+    Query(NewLimits { retain_bytes, retain_seconds }): Query<NewLimits>,
 ) -> Reply<()> {
     if !topics(&broker).await?.contains_key(&name) {
         return Err(reject(StatusCode::NOT_FOUND, format!("there is no topic {name}")));
     }
+    let retention = Retention { retain_bytes, retain_seconds };
     Ok(broker.metadata.freeing_space().propose(Change::SetRetention { name, retention }).await?)
 }
 

@@ -313,6 +313,13 @@ fn the_retention_of_a_topic_can_be_changed() {
     }
     assert_eq!(http(address, "PATCH /topics/missing?retain_bytes=6", "").unwrap().0, 404);
     assert_eq!(http(address, "PATCH /topics/default?retain_bytes=6", "").unwrap().0, 200);
+    for misspelt in [
+        "PATCH /topics/default?retain_byte=5",
+        "PUT /topics/new?partitions=1&retain_byte=5",
+        "POST /1?produce=1",
+    ] {
+        assert_eq!(http(address, misspelt, "").unwrap().0, 400, "{misspelt}");
+    }
     let retained = Some((200, r#"["m2"]"#.to_owned()));
     wait_until(&cluster, "old messages expire", || http(address, "GET /1", "") == retained);
 }
@@ -359,14 +366,17 @@ fn a_recovery_that_mixes_backups_and_an_original_is_refused_with_one_that_works(
         std::fs::remove_dir_all(cluster.dir(id)).unwrap();
         std::fs::rename(cluster.backups().join(format!("nightly/host-{id}")), cluster.dir(id)).unwrap();
     }
+    let advice = "recover with `--group 1 --voters 1`";
     for dirs in [&[1, 2, 3][..], &[1]] {
-        let refused = recover(&cluster, dirs, "--all-groups --voters 1,2,3 --restored --yes");
-        assert_eq!(refused.status.code(), Some(2));
-        assert!(
-            String::from_utf8_lossy(&refused.stderr).contains("recover with `--voters 1`"),
-            "{refused:?}"
-        );
+        let refused = recover(&cluster, dirs, "--group 1 --voters 1,2,3 --restored --yes");
+        assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+        assert!(String::from_utf8_lossy(&refused.stderr).contains(advice), "{refused:?}");
     }
+    // A recovery of all groups skips such a group instead.
+    let skipped = recover(&cluster, &[1], "--all-groups --voters 1,2,3 --restored --yes");
+    let said = String::from_utf8_lossy(&skipped.stdout);
+    assert_eq!(skipped.status.code(), Some(1), "{skipped:?}");
+    assert!(said.contains(advice) && said.contains("nothing was changed"), "{said}");
     assert!(recover(&cluster, &[2, 3], "--all-groups --voters 1,2,3 --restored").status.success());
 
     assert!(recover(&cluster, &[1], "--all-groups --voters 1 --restored --yes").status.success());
