@@ -90,7 +90,22 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
         );
         return super::exit_status(condition);
     }
-    match &found {
+    print_standby(args, found.as_ref(), applies);
+    match (end, &damage) {
+        (Some(end), _) => say!("the log has one directory now, and ends at LSN {end}"),
+        (_, Some(damage)) => say!("the log has one directory now, and segments are missing: {damage}"),
+        _ if is_loss => say!("nothing was changed; add --yes --accept-loss to apply"),
+        _ if found.is_some() => say!("nothing was changed; add --yes to apply"),
+        _ => {}
+    }
+    if condition == Condition::StillCorrupt {
+        say!("the log is corrupt; see what can be kept:\n  {}", crate::phrases::repair_command(&args.dir));
+    }
+    super::exit_status(condition)
+}
+
+fn print_standby(args: &Args, found: Option<&Standby>, applies: bool) {
+    match found {
         None => say!("{}: this log has no standby", args.dir.display()),
         Some(Standby { dir, is_there: true, .. }) => {
             say!("the segments in the standby {} move into {}", dir.display(), args.dir.display())
@@ -111,15 +126,4 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
             }
         }
     }
-    match (end, &damage) {
-        (Some(end), _) => say!("the log has one directory now, and ends at LSN {end}"),
-        (_, Some(damage)) => say!("the log has one directory now, and segments are missing: {damage}"),
-        _ if is_loss => say!("nothing was changed; add --yes --accept-loss to apply"),
-        _ if found.is_some() => say!("nothing was changed; add --yes to apply"),
-        _ => {}
-    }
-    if condition == Condition::StillCorrupt {
-        say!("the log is corrupt; see what can be kept:\n  {}", crate::phrases::repair_command(&args.dir));
-    }
-    super::exit_status(condition)
 }

@@ -322,8 +322,8 @@ mod tests {
         assert_eq!(decision(&answers).unwrap(), Next::Move(plan::of_replace(&[2], 2, 3).changes));
     }
 
-    /// The last decision about host 2, which has left all known groups, if host 1 stays connected to
-    /// it for this long. Host 3 cannot reach it.
+    /// The last decision about host 2, which has left all known groups, if host 1 stays connected
+    /// to it for this long. Host 3 cannot reach it.
     fn decision_if_connected_for(seconds: u64) -> Result<Next, EvacuationError> {
         let cluster_at = |second: u64| {
             let connected = PeerOverview {
