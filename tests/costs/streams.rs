@@ -120,7 +120,7 @@ fn heap_per_stream(records: usize, messages: u64) -> usize {
 #[cfg_attr(windows, ignore = "footers are not mapped on Windows")]
 fn a_short_stream_takes_no_more_heap_than_a_vector_of_its_offsets() {
     let _alone = ALONE.lock();
-    // The first log of a process initializes statics.
+    // The first log of a process initializes static variables.
     heap_per_stream(1, 1);
     for records in [100, 257, 258, 300, 513, 600] {
         let heap = heap_per_stream(records, 10).saturating_sub(heap_per_stream(records, 1));
