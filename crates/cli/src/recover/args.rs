@@ -33,8 +33,9 @@ pub(crate) struct Args {
     #[arg(long, value_delimiter = ',', requires = "voters")]
     pub(super) drop_learners: Vec<u64>,
     /// Without --voters: let groups that may have lost data vote with the data that they have. Only
-    /// for an only voter, or an openraft cluster that was restored as a whole. With --voters: recover even if
-    /// they are a majority, because they are restored or copied hosts of seawall-replica
+    /// for an only voter, or an openraft cluster that was restored as a whole. With --voters:
+    /// recover even if they are a majority, because they are restored or copied hosts of
+    /// seawall-replica
     #[arg(long)]
     pub(super) restored: bool,
     /// With a single DIR: its node id, if the directory does not record one

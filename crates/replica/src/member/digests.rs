@@ -65,8 +65,8 @@ impl Digests {
 
     /// Updates `results`, each member's outcome in its latest comparison of digests. A member
     /// differs if its digest is not that of the majority. A majority of three or more `voters` is
-    /// enough after a wait, because a learner may be down for long. If digests differ and there is no
-    /// majority, it is unknown which is right, so all members that reported count as diverged.
+    /// enough after a wait, because a learner may be down for long. If digests differ and there is
+    /// no majority, it is unknown which is right, so all members that reported count as diverged.
     ///
     /// Such a tie leaves out the members that a majority has judged. Otherwise it would acquit an
     /// outvoted member, and accuse a correct one, whenever a third is down.

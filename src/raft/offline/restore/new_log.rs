@@ -125,8 +125,8 @@ impl NewLog {
         self.submit()?;
         self.log.sync()?;
         let disk = &**self.log.wal().disk();
-        // A host ignores this in a directory that is new to it. Any other program has been taken for
-        // a host by mistake, and must not elect a leader beside the recovered one.
+        // A host ignores this in a directory that is new to it. Any other program has been taken
+        // for a host by mistake, and must not elect a leader beside the recovered one.
         if matches!(self.member, Member::Host(_)) && !self.has_member_id {
             LostData::set(disk)?;
         }

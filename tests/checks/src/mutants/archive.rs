@@ -37,7 +37,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("SkipRestoredMark", "a restored log is not marked, so its Raft members vote at once",
         &[ARCHIVE], &[
-        edit("crates/archive/src/restore.rs", "self.node.is_none()", "false"),
+        edit("crates/archive/src/restore.rs", "seawall::LostData::set(&*disk)?;", ""),
     ]),
     mutant("LaterCheckpoint", "a restore keeps a checkpoint that is later than the application's state",
         &[at("scenarios", &["checkpoints::"])], &[

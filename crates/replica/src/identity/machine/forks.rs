@@ -84,8 +84,9 @@ mod tests {
 
     const FORK: u64 = (1 << 32) + 5_000_000;
 
-    /// The backups end at entry 10. The recovery is entry 11, and its leader begins a history at 13.
-    /// Returns whether that leader would register a restored replica that starts with 12 entries.
+    /// The backups end at entry 10. The recovery is entry 11, and its leader begins a history at
+    /// 13. Returns whether that leader would register a restored replica that starts with 12
+    /// entries.
     fn is_registered_with(last_term: u64) -> bool {
         let mut registry = None;
         let mut begin = |index, history| {
