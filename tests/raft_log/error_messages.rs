@@ -497,8 +497,8 @@ fn interrupted_migration() -> Vec<Met> {
     vec![met_in(
         dir.path(),
         RaftOptions::new().first_start(true).open(dir.path()).unwrap_err(),
-        "DIR: a migration into this log was interrupted, so its groups may be incomplete. Open it with \
-         `RaftOptions::migrate`, which finishes the migration",
+        "DIR: a migration or a restore into this log was interrupted, so its groups may be incomplete. Open it \
+         with `RaftOptions::migrate`, which finishes a migration, or restore it again",
     )]
 }
 

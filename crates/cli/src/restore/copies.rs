@@ -67,6 +67,11 @@ impl Copies {
         self.0.iter().map(|copy| copy.name.as_str())
     }
 
+    /// The name of the copy in this directory.
+    pub(super) fn name_of(&self, dir: &Path) -> &str {
+        self.0.iter().find(|copy| copy.disk.path() == dir).map_or("", |copy| &copy.name)
+    }
+
     fn downloads(&self) -> impl Iterator<Item = &LogCopy> {
         self.0.iter().filter(|copy| copy.is_download)
     }
@@ -97,7 +102,7 @@ impl Copies {
 }
 
 fn download(args: &Args, archive: &Path, dir: &Path, format: Format) -> Result<(), Failure> {
-    if archive.is_dir() && !archive.join("catalog").is_dir() {
+    if archive.is_dir() && !archive.join("moments").is_dir() && !archive.join("catalog").is_dir() {
         return Err(Failure::Undone(
             "it is neither a finished backup nor an archive. Name the directory of each member, as in \
              backups/monday/host-*"

@@ -57,7 +57,7 @@ impl Report {
             voters.sort_unstable();
             Group {
                 group: choice.group(),
-                copy: copies.named(choice.copy().display().to_string()),
+                copy: copies.name_of(choice.copy()).to_owned(),
                 first_leader: args.host.and(choice.first_leader()),
                 first: replica.state.first_index,
                 last: replica.state.last_index,

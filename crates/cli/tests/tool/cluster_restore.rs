@@ -1,7 +1,8 @@
 //! `seawall restore`, and the library's plan below it, on logs whose placement the test chooses.
 //! `raft_archives` and `host_pages` start restored nodes and hosts.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Entry, HardState};
@@ -12,6 +13,7 @@ use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall::raft::restore::{Member, Plan};
 use seawall::raft::{KeyScope, RaftLog, RaftOptions};
 use seawall_test_support::codec::xor;
+use seawall_test_support::golden;
 use tempfile::TempDir;
 
 use crate::tool_support::{contents, edit, seawall, segments, text};
@@ -287,6 +289,23 @@ fn an_entry_above_the_default_limit_is_restored() {
     copies.restore(0, "--node 1", &[1]);
     let storage = copies.open_restored(1).group(1).unwrap();
     assert_eq!(storage.entries(1, 2, None, GetEntriesContext::empty(false)).unwrap()[0].data.len(), LARGE);
+}
+
+/// Both were written by earlier releases, and are named by relative paths.
+#[test]
+fn an_old_backup_names_the_database_that_it_needs_and_an_old_archive_is_read() {
+    let copies = Copies::new();
+    golden::put(&copies.path("backup"), &golden::files_in(&golden::golden_file("v2-raft-compacted")));
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../archive/tests/golden/layout-1/raft/archive");
+    golden::put(&copies.path("archive"), &golden::files_in(&archive));
+    for (copy, said) in
+        [("backup", "group 4: use the database that belongs to backup"), ("archive", "from archive")]
+    {
+        let mut restore = Command::new(env!("CARGO_BIN_EXE_seawall"));
+        restore.args(["restore", &format!("from-{copy}"), "--node", "1", "--accept-loss", "--from", copy]);
+        let output = restore.current_dir(copies.0.path()).output().unwrap();
+        assert!(output.status.success() && text(&output).contains(said), "{}", text(&output));
+    }
 }
 
 #[test]
