@@ -10,6 +10,8 @@ fn the_feature_tls_turns_on_no_provider_of_rustls() {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--locked", "--package=seawall-replica", "--features=tls", "--edges=normal"])
         .args(["--invert=rustls", "--depth=0", "--format={f}"])
+        // `.ci/run` resolves the features of the whole workspace, and an application does not.
+        .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
         .current_dir(root())
         .output()
         .unwrap();

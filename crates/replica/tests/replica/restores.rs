@@ -125,6 +125,8 @@ struct Single {
     host: Host,
     replica: Replica<Journal>,
     syncing: Syncing,
+    /// An undo is refused once the host's purge has released a segment.
+    _hold: seawall::Hold,
 }
 
 impl Single {
@@ -132,8 +134,10 @@ impl Single {
         let Cluster { mesh, addresses, options, .. } = planned(1);
         let options = options(1).transport(mesh.listen(&addresses[0].1));
         let host = options.start_in(dir, log_options(Some(1)), addresses).await.unwrap();
-        let syncing = start_syncing(&host.log().unwrap());
-        Single { replica: host.open(GROUP, Journal::default()).await.unwrap(), host, syncing }
+        let log = host.log().unwrap();
+        let _hold = log.wal().hold(log.wal().first_lsn()).unwrap();
+        let syncing = start_syncing(&log);
+        Single { replica: host.open(GROUP, Journal::default()).await.unwrap(), host, syncing, _hold }
     }
 
     async fn stop(self) {
