@@ -163,24 +163,11 @@ impl NodeConfig {
     /// supply it, even a learner. It arrives like a leader's, from the peer's `Output::snapshots`,
     /// but replaces only the part of the log that it covers.
     ///
-    /// A snapshot that is found corrupt later is replaced by a new one from the application.
-    ///
-    /// A node with a corrupt entry keeps voting and replicating, and applies the entries before
-    /// that one. If no copy arrives within an election timeout, it tries to do without the entry:
-    ///
-    /// | situation | what the node does |
-    /// |---|---|
-    /// | Its state machine has already applied the entry. | It compacts the entry, after asking the application for a snapshot if it needs one. |
-    /// | A peer has compacted the entry. | It installs that peer's snapshot. If the node leads, it also tries to transfer leadership, once every two election timeouts until it has the snapshot. |
-    /// | The entry is not known to be committed. | It stops campaigning. If at least half of the voters never had the entry, the entry cannot have been committed. One of those voters is then elected, and overwrites the entry. |
-    /// | The entry may be committed, and no member has an intact copy. | It waits and keeps asking. `NodeStatus::corrupt` lists the entry, with `is_lost` set once all other members have replied that they cannot supply it. |
-    ///
-    /// Exactly half of the voters are enough only if they are also half after any uncommitted
-    /// membership change. Once the membership has changed, every member must also have replied that
-    /// it has no intact copy. Former members are not asked.
-    ///
-    /// The manual (`docs/embed/node.md`) says what to do if no member has a copy. Repair messages
-    /// may be lost, delayed or duplicated.
+    /// The manual (`docs/embed/node.md`) says what happens if no copy of an
+    /// entry arrives. An entry that is not known to be committed is overwritten if half of the
+    /// voters lack it. Exactly half of the voters are enough only if they are also half after any
+    /// uncommitted membership change. Once the membership has changed, every member must also have
+    /// replied that it has no intact copy. Former members are not asked.
     ///
     /// # Example
     ///
@@ -227,11 +214,6 @@ impl NodeConfig {
 
     /// Ticks without hearing from a leader before an election; the actual number is random, from
     /// `ticks` to twice `ticks`. Must be at least ten heartbeats.
-    ///
-    /// Keep the timeout well above 100 ms, because a busy machine occasionally pauses a process for
-    /// that long. If a round trip between members takes over 200 ms, make a tick about as long as
-    /// the round trip. A member with more than 65,536 committed entries to apply still votes, but
-    /// its timer starts no election until it has worked that backlog down.
     pub fn election_tick(mut self, ticks: usize) -> Self {
         self.raft.election_tick = ticks;
         self
@@ -256,15 +238,6 @@ impl NodeConfig {
     /// leader transfers leadership (or steps down if no other voter is active). The node can lead
     /// again once the log makes progress. Default: [`NodeConfig::election_tick`]. 0 disables the
     /// check.
-    ///
-    /// If only other groups of the log have writes outstanding, the node also waits until a disk
-    /// call has lasted for [`Options::slow_sync`](crate::Options::slow_sync). It chooses the
-    /// recently active voter with the most entries, and steps down if none takes over within an
-    /// election timeout. A group's only voter remains its leader, and a group of two voters commits
-    /// nothing until the stall ends.
-    ///
-    /// The transfer depends on ticks. If [`Node::drive`](super::Node::drive) blocks under
-    /// backpressure, the others elect a leader after an election timeout instead, which is slower.
     pub fn stuck_tick(mut self, ticks: usize) -> Self {
         self.stuck_tick = Some(ticks);
         self
@@ -285,10 +258,6 @@ impl NodeConfig {
     }
 
     /// Nodes with a higher priority are preferred as leaders.
-    ///
-    /// A member refuses its vote to a candidate of lower priority, unless that candidate has a
-    /// longer log. This also applies to the target of a transfer. A preferred member does not take
-    /// leadership back when it returns.
     pub fn priority(mut self, priority: i64) -> Self {
         self.raft.priority = priority;
         self

@@ -169,8 +169,6 @@ impl Node {
     /// The future wakes when writes become durable. To deliver a tick, message, proposal or report,
     /// drop the future, call the node, and await a new future. It is cancellation safe.
     ///
-    /// The record that installs a snapshot still blocks under backpressure.
-    ///
     /// # Errors
     /// As [`Node::drive`].
     ///
@@ -221,9 +219,6 @@ impl Node {
     ///
     /// The log may then be compacted up to here ([`Node::compact`]); and a snapshot that was handed
     /// out ([`Apply::Snapshot`]) is installed in the log only after this report.
-    ///
-    /// Until a snapshot is reported, the node stores and applies no entries, but answers
-    /// heartbeats.
     ///
     /// # Errors
     /// As [`Node::report_applied`]; [`Error::SnapshotsAreKept`] in a group whose snapshots are kept

@@ -175,14 +175,6 @@ impl Node {
     ///
     /// The entry's data is the caller's; its `context` is reserved for the node.
     ///
-    /// Commands that are proposed before one `drive` share a write. When the leader changes, a
-    /// proposal stays pending, because the next leader may still commit its entry. A committed
-    /// command cannot be rejected: if it is invalid, let every state machine compute the same
-    /// error.
-    ///
-    /// After `Busy`, drive the node and try once more. If the error persists, the disk is behind,
-    /// so wait for the node's waker. After `Dropped`, driving does not help: retry later.
-    ///
     /// # Errors
     /// Nothing was appended: [`NodeError::NotLeader`], [`NodeError::Dropped`],
     /// [`NodeError::EntryTooLarge`], [`NodeError::Busy`], [`NodeError::Failed`].
@@ -271,9 +263,6 @@ impl Node {
     /// now. It is returned in [`Output::reads`](super::Output::reads); without an answer within
     /// `timeout`, the request is in [`Output::failed_reads`](super::Output::failed_reads) after the
     /// next [`Node::tick`].
-    ///
-    /// When the leader changes, a read without an index may get no answer before its deadline, so
-    /// ask again as soon as there is a new leader. A read that has its index stays valid.
     ///
     /// # Example
     ///
@@ -413,9 +402,6 @@ impl Node {
 
     /// Transfers leadership to another voter. Proposals are refused until the transfer completes or
     /// is abandoned.
-    ///
-    /// The call returns at once. It also returns `Ok` for a learner and for the leader itself, but
-    /// then transfers nothing.
     ///
     /// # Errors
     /// [`NodeError::NotLeader`], [`NodeError::UnknownPeer`].

@@ -128,12 +128,6 @@ impl Node {
     /// returns, and the call blocks until then; [`Node::snapshot_writer`] lets another thread do
     /// the work.
     ///
-    /// If you save one when the group's entries have grown to the size of its state, snapshots
-    /// cause no more writes than entries do.
-    /// [`RaftOptions::group_limit`](crate::raft::RaftOptions::group_limit) finds such groups. The
-    /// disk needs space for the new file beside the previous one, which stays in effect after a
-    /// failure or a crash.
-    ///
     /// # Errors
     /// As [`Node::snapshot_writer`], and errors of the store.
     pub fn save_snapshot(&mut self, index: u64, data: impl AsRef<[u8]>) -> NodeResult<()> {
@@ -174,11 +168,6 @@ impl Node {
     /// the sender's [`OutgoingSnapshot`](crate::raft::node::OutgoingSnapshot); the data is streamed
     /// separately.
     ///
-    /// Call this in place of [`Node::step`]; if it fails, discard the data. Otherwise copy the data
-    /// into the writer. The writer does not know the snapshot's size, so check that its `written`
-    /// equals the sender's `len`, and then call its `finish`. An interrupted
-    /// transfer is not resumed: drop the writer, and raft sends the snapshot again.
-    ///
     /// # Errors
     /// As [`Node::step`]; errors of the store.
     /// [`Error::SnapshotsOnDemand`] in a group with a
@@ -205,10 +194,6 @@ impl Node {
     /// Like [`Node::receive_snapshot`], for a group with a durable state machine. The data goes to
     /// `writer`, which must stage it until [`Apply::Snapshot`](crate::raft::node::Apply) tells the
     /// application to install it.
-    ///
-    /// Do not pass the message to [`Node::step`], which would assume that your database has the
-    /// data. A snapshot that raft rejects is never delivered, so delete any leftover data before
-    /// you receive the next one.
     ///
     /// # Errors
     /// As [`Node::step`]; [`Error::SnapshotsAreKept`].
