@@ -295,7 +295,8 @@ fn an_entry_above_the_default_limit_is_restored() {
 #[test]
 fn an_old_backup_names_the_database_that_it_needs_and_an_old_archive_is_read() {
     let copies = Copies::new();
-    golden::put(&copies.path("backup"), &golden::files_in(&golden::golden_file("v2-raft-compacted")));
+    let backup = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/v2-raft-compacted");
+    golden::put(&copies.path("backup"), &golden::files_in(&backup));
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../archive/tests/golden/layout-1/raft/archive");
     golden::put(&copies.path("archive"), &golden::files_in(&archive));
     for (copy, said) in

@@ -71,6 +71,10 @@ async fn a_stream_survives_its_coordinator_after_the_first_snapshot() {
 async fn a_voter_takes_over_from_a_coordinator_whose_disk_creates_no_files() {
     let cluster = planned(3);
     let hosts = gated_hosts(&cluster).await;
+    // Hosts connect on demand, and a founding leaves out one that is late: a second fault.
+    for GatedHost { host, .. } in &hosts {
+        drop(host.locate(u64::MAX).await);
+    }
     let GatedHost { partitions, gate, .. } = &hosts[0];
     partitions.init_new(GROUP + 1, [1]).await.unwrap();
     let filler = partitions.get(GROUP + 1).unwrap().stream();
