@@ -18,6 +18,15 @@ use seawall_test_support::raw_records;
 use super::member::{Member, Wakes, append_after, exchange};
 use super::{GROUP, SEGMENT, options};
 
+/// Waits until the next segment is prepared, so that only a flush can hang at the gate.
+fn await_next_segment(log: &RaftLog) {
+    let begun = Instant::now();
+    while log.wal().stats().segments_prepared < 2 || log.wal().health().longest_call.is_some() {
+        assert!(begun.elapsed() < DEADLINE, "no segment is prepared");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
 fn stall_with_a_full_buffer(log: &RaftLog, gate: &Gate) {
     gate.close_all();
     let filler = |bytes| {
@@ -51,6 +60,7 @@ impl Pair {
         leader.saves_checkpoints = false;
         leader.lead();
         exchange(&mut leader, &mut follower, 2);
+        await_next_segment(&log);
         let wakes = Arc::new(Wakes::default());
         leader.ready_loop.set_waker(&mut leader.raw, &Waker::from(Arc::clone(&wakes)));
         Pair { leader, follower, log, gate, wakes }
@@ -122,6 +132,7 @@ fn a_postponed_commit_index_is_stored_no_later_than_the_next_entry() {
     follower.saves_checkpoints = false;
     follower.ready_loop.set_waker(&mut follower.raw, &Waker::from(Arc::new(Wakes::default())));
 
+    await_next_segment(&log);
     gate.close_all();
     follower.raw.step(append_after(0, &[promotion(1)], 0)).unwrap();
     follower.run_without_waiting();
@@ -261,6 +272,7 @@ fn with_postponed_key(disk: &SimDisk) -> (Member, RaftLog, Arc<Gate>) {
     let log = RaftOptions::new().first_start(true).wal(wal).open_on(hanging).unwrap();
     let mut member = Member::on(2, &log, &conf(&[1, 2]));
     member.ready_loop.set_waker(&mut member.raw, &Waker::from(Arc::new(Wakes::default())));
+    await_next_segment(&log);
     stall_with_a_full_buffer(&log, &gate);
     member.ready_loop.put(GROUP, b"key", b"first").unwrap();
     member.run_without_waiting();
