@@ -1,4 +1,4 @@
-//! What the packages' features turn on in the dependencies that they share with an application.
+//! Checks which features the packages enable in the dependencies that they share with an application.
 
 use std::process::Command;
 

@@ -38,7 +38,7 @@ pub(super) enum Outcome {
         in_dir: usize,
         recovery: Box<Recovery>,
         warnings: Vec<String>,
-        /// What another given directory shows to be lost.
+        /// The losses that a comparison with the other given directories reveals.
         losses: Vec<String>,
     },
 }

@@ -1,4 +1,4 @@
-//! What an import reads, by the counters of `/proc`.
+//! Measures the reads of an import with the counters of `/proc`.
 
 use raft::eraftpb::ConfState;
 

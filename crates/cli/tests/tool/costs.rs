@@ -1,4 +1,4 @@
-//! What a command reads, by the counters of `/proc`.
+//! Measures the reads of a command with the counters of `/proc`.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -130,7 +130,7 @@ fn is_whole(replica: &Replica) -> bool {
 }
 
 impl Candidate<'_> {
-    /// What `other` has or knows of, and a restore from this candidate lacks.
+    /// Returns the loss, if any, of restoring from this candidate instead of `other`.
     fn loses(&self, other: &Candidate<'_>) -> Result<Option<Loss>> {
         let group = self.replica.group;
         let copy = other.copy.path().to_owned();
