@@ -130,7 +130,7 @@ fn a_short_stream_takes_no_more_heap_than_a_vector_of_its_offsets() {
     }
 }
 
-/// Measures the allocations of an open, after a stream's records were relocated out of this many segments.
+/// Measures the allocations of an open, after a stream was relocated out of this many segments.
 fn allocated_by_open_after_relocation(segments: u64) -> u64 {
     let dir = tempfile::tempdir().unwrap();
     let open =

@@ -1,4 +1,4 @@
-//! Checks which features the packages enable in the dependencies that they share with an application.
+//! Checks which features the packages enable in dependencies that they share with an application.
 
 use std::process::Command;
 
