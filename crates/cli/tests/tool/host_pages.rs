@@ -1,4 +1,4 @@
-//! The pages in `docs/recover` about hosts of `seawall-replica`.
+//! The procedures of the manual that recover hosts of `seawall-replica`.
 
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ impl Cluster {
 fn a_host_loses_its_disk_and_then_its_machine() {
     let mut cluster = found(|options| options);
     let index = cluster.applied(1, 5);
-    let mut page = cluster.page("lost-disk.md");
+    let mut page = cluster.page("recover/lost-data.md#A host has lost its disk");
     cluster.destroy(3);
     page.poll(3);
     cluster.launch(3);
@@ -66,6 +66,7 @@ fn a_host_loses_its_disk_and_then_its_machine() {
     cluster.assert_applied(3, index);
 
     cluster.destroy(3);
+    let mut page = cluster.page("operate/cluster-hosts.md#Replacing a host");
     cluster.select(&mut page, &[1, 2, 3, 4]);
     cluster.await_degraded("status", "0 without a leader");
     let endpoints = [0, 1, 3].map(|at| cluster.endpoints[at].as_str()).join(",");
@@ -85,7 +86,7 @@ fn a_host_loses_its_disk_and_then_its_machine() {
 fn one_survivor_grows_back_to_three_hosts() {
     let mut cluster = found(|options| options);
     let index = cluster.applied(1, 5);
-    let mut page = cluster.page("lost-quorum.md");
+    let mut page = cluster.page("recover/lost-quorum.md");
     cluster.destroy(2);
     cluster.destroy(3);
     cluster.stop(1);
@@ -108,7 +109,7 @@ fn a_cluster_is_restored_from_backups_and_archives() {
         cluster.run(&format!("init {group} --voters {voters}"), 0);
     }
     cluster.run("status --wait 60", 0);
-    let mut page = cluster.page("restore-cluster.md");
+    let mut page = cluster.page("recover/restore.md#A whole cluster");
     cluster.select(&mut page, &[1, 2, 3, 4]);
     let replica = |cluster: &Cluster, host, group| cluster.hosts[&host].1.get(group).unwrap();
     // Only the later copies have the later commands.
@@ -169,7 +170,7 @@ fn one_host_rebuilds_its_log() {
     let index = cluster.applied(1, 5);
     cluster.stop(3);
     cluster.start_with_corrupt_log(3);
-    cluster.page("host-does-not-open.md").run(0);
+    cluster.page("recover/corrupt-host.md#The log does not open").run(0);
     cluster.assert_applied(3, index);
 }
 
@@ -181,7 +182,7 @@ fn a_majority_puts_its_logs_back() {
     let mut pages = [1, 2].map(|id| {
         cluster.start_with_corrupt_log(id);
         cluster.stop(id);
-        let mut page = cluster.page("majority-set-aside.md");
+        let mut page = cluster.page("recover/corrupt-host.md#A majority has set its logs aside");
         page.substitute("node-1", &format!("node-{id}"));
         page.run(0);
         page.run(0);
@@ -193,13 +194,13 @@ fn a_majority_puts_its_logs_back() {
     cluster.assert_applied(2, index);
 }
 
-/// The steps of three pages, on a group that is healthy. The tests of `seawall-replica` have the
+/// Three procedures, on a group that is healthy. The tests of `seawall-replica` have the
 /// faults themselves.
 #[test]
 fn a_replica_is_backed_up_reset_and_moved() {
     let root = tempfile::TempDir::new().unwrap();
     let cluster = found(|options| options.backup_dir(root.path().join("backup")));
-    let mut page = Page::read("two-groups.md", root.path());
+    let mut page = Page::read("recover/diverged-member.md#Two groups with one id", root.path());
     cluster.select(&mut page, &[1, 2, 3]);
     page.run(0);
     page.run(0);
@@ -211,9 +212,9 @@ fn a_replica_is_backed_up_reset_and_moved() {
     let host = &cluster.hosts[&3].0;
     cluster.runtime.block_on(host.delete_group(5)).unwrap();
     let _replica = cluster.runtime.block_on(host.open(5, crate::cluster::echo(5))).unwrap();
-    cluster.page("reset-replica.md").run(0);
+    cluster.page("recover/failed-replica.md").run(0);
 
-    let mut page = cluster.page("diverged-member.md");
+    let mut page = cluster.page("recover/diverged-member.md#Replacing the member");
     cluster.select(&mut page, &[1, 2, 3, 4]);
     page.run(0);
 }

@@ -1,4 +1,4 @@
-//! The pages in `docs/recover` about a single log.
+//! The procedures of the manual that recover a single log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::tool_support::{damage_an_entry, edit, raft_log, seawall};
 #[test]
 fn a_corrupt_log_is_repaired() {
     let root = TempDir::new().unwrap();
-    let mut page = Page::read("corrupt-log.md", root.path());
+    let mut page = Page::read("recover/corrupt-log.md", root.path());
     let log = page.path("/var/lib/node-1");
     let _running = raft_log(&page.path("/mnt/node-2"));
     let create_corrupt_log = || {
@@ -46,7 +46,7 @@ fn a_corrupt_log_is_repaired() {
 #[test]
 fn a_log_is_checked_after_a_stall() {
     let root = TempDir::new().unwrap();
-    let mut page = Page::read("slow-disk.md", root.path());
+    let mut page = Page::read("recover/failed-write.md", root.path());
     raft_log(&page.path("/var/lib/node-1")).close().unwrap();
     page.run(0);
 }
@@ -57,7 +57,7 @@ fn a_log_and_its_state_are_restored() {
     use crate::restore::{replayed_minutes, run_with_checkpoints};
 
     let root = TempDir::new().unwrap();
-    let mut page = Page::read("restore-from-archive.md", root.path());
+    let mut page = Page::read("recover/restore.md#A log and its state", root.path());
     let [log, state] = ["/var/lib/log", "/var/lib/state"].map(|path| page.path(path));
     run_with_checkpoints(&log, &page.path("/mnt/backup/log"), &page.path("/mnt/backup/nightly"));
     std::fs::create_dir(&state).unwrap();
@@ -74,7 +74,7 @@ fn a_log_and_its_state_are_restored() {
 #[test]
 fn an_archive_with_a_corrupt_object_is_restored_to_an_earlier_time() {
     let root = TempDir::new().unwrap();
-    let mut page = Page::read("restore-refused.md", root.path());
+    let mut page = Page::read("recover/archive.md#An object is missing or corrupt", root.path());
     let location = page.path("/mnt/backup/log");
     std::fs::rename(archive(), &location).unwrap();
     edit(&a_part(&location), |bytes| bytes[100] ^= 1);
@@ -86,7 +86,7 @@ fn an_archive_with_a_corrupt_object_is_restored_to_an_earlier_time() {
 #[test]
 fn a_contested_timeline_is_promoted() {
     let root = TempDir::new().unwrap();
-    let mut page = Page::read("archive.md", root.path());
+    let mut page = Page::read("recover/archive.md#Timelines are contested", root.path());
     let store = Arc::new(Directory::open(page.path("/mnt/backup/log")).unwrap());
     let start = |dir: &Path| {
         let wal = Wal::open(dir).unwrap();
@@ -105,7 +105,7 @@ fn a_contested_timeline_is_promoted() {
 
 #[test]
 fn a_log_is_inspected_and_dumped() {
-    for name in ["full-disk.md", "skip-a-record.md"] {
+    for name in ["recover/full-disk.md", "recover/replay-refused.md"] {
         let root = TempDir::new().unwrap();
         let mut page = Page::read(name, root.path());
         Wal::open(page.path("/var/lib/log")).unwrap().append(b"a record").unwrap();
@@ -116,7 +116,7 @@ fn a_log_is_inspected_and_dumped() {
 #[test]
 fn a_lost_standby_is_detached_and_a_copied_pair_is_checked() {
     let root = TempDir::new().unwrap();
-    let mut page = Page::read("lost-standby.md", root.path());
+    let mut page = Page::read("operate/standby-disk.md", root.path());
     let create = |primary: &Path| {
         let pair = TempDir::new_in(root.path()).unwrap();
         drop(log_in_two_directories(pair.path()));
@@ -135,7 +135,7 @@ fn a_lost_standby_is_detached_and_a_copied_pair_is_checked() {
 #[cfg(feature = "encryption")]
 fn a_missing_key_is_imported() {
     let root = TempDir::new().unwrap();
-    let mut page = Page::read("missing-key.md", root.path());
+    let mut page = Page::read("operate/encryption.md#A key is missing", root.path());
     for file in ["/etc/seawall/keys", "/mnt/backup/keys"] {
         assert!(seawall(&["key", "new", page.path(file).to_str().unwrap()]).status.success());
     }

@@ -1,4 +1,4 @@
-//! Runs the commands of a page in `docs/recover`, and compares their output with the page.
+//! Runs the commands of a page of the manual, and compares their output with the page.
 //!
 //! A command is a line that begins with `$ `, and the lines after it are its output. `...` stands
 //! for any text within a line, or alone for any number of lines. Every absolute path in a command
@@ -30,9 +30,17 @@ pub struct Page {
 }
 
 impl Page {
+    /// Reads a page by its path from `docs`. With `#` and a heading after the path, it reads only
+    /// that section, including its subsections.
     pub fn read(name: &str, root: &Path) -> Page {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/recover").join(name);
-        let page = std::fs::read_to_string(path).unwrap();
+        let (file, heading) = name.split_once('#').unwrap_or((name, ""));
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(file);
+        let text = std::fs::read_to_string(path).unwrap();
+        let mut page = text.as_str();
+        if !heading.is_empty() {
+            let section = text.split("\n## ").find(|section| section.lines().next() == Some(heading));
+            page = section.expect("the page lacks the heading");
+        }
         let mut steps = VecDeque::<Step>::new();
         for block in page.split("```").skip(1).step_by(2) {
             let mut indent = None;

@@ -151,7 +151,7 @@ fn a_single_member_does_not_vote_before_it_is_up_to_date() {
     // It acknowledges more, and is gone.
     cluster.run(20..30);
     cluster.group.members.remove(&3);
-    let mut page = Page::read("lost-data.md", above.path());
+    let mut page = Page::read("recover/lost-data.md#Restoring one member", above.path());
     page.run(0);
 
     let mut group = cluster.group;
