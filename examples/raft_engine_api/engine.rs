@@ -1,10 +1,25 @@
 //! The everyday calls of raft-engine's `Engine` and `LogBatch`, on a `GroupLog`. Copy this file to
-//! move a program that was written for raft-engine. The manual
-//! (`docs/embed/raft-engine.md`) lists the differences.
+//! move a program that was written for raft-engine.
 //!
 //! A region is a group, and an entry is stored as its protobuf encoding with term 0. Like
 //! raft-engine, this does not check Raft's rules; `seawall::raft::RaftLog` does. The file needs
 //! the crate `thiserror`.
+//!
+//! A differential test compares this file with raft-engine 0.4.2. These differences are deliberate:
+//!
+//! | case | raft-engine | this file |
+//! |---|---|---|
+//! | an append that leaves or contains a gap, or begins below the first entry | panics | an error; nothing is written |
+//! | a key above 1 KiB, a value above 1 MiB, or 256 MiB of keys | accepted | `KeyLimit`, from `write` |
+//! | an entry above 63 MiB, or above `max_record_size` if segments are smaller than 64 MiB | accepted | `RecordTooLarge` |
+//! | a batch that is larger than a segment, 64 MiB by default | accepted | `BatchTooLarge` |
+//! | a deleted key, or a compacted or truncated entry, after purges and a reopen | can reappear, if a purge had rewritten it | never reappears |
+//! | `get`, `compact_to` | return no error | return a `Result` |
+//! | `compact_to` more than one index beyond the last entry | returns that index minus the first entry's index | returns the number of removed entries |
+//! | a region without entries and keys, after a reopen | may or may not be listed, even after `Clean` | is listed until `Clean` |
+//! | `write` without `sync` | is not synced until a later write asks for it | is synced soon after |
+//! | a scan during a write | sees all keys as of one instant | reads 64 keys at a time, and can see a write between two such reads |
+//! | `purge_expired_files` returns | the regions that pin old files | the regions with at least 32 entries that are older than `Engine::purge_threshold`, counted since the open, and those with more live bytes than `GroupOptions::group_limit` |
 
 use std::collections::hash_map::Entry as Slot;
 use std::collections::{BTreeSet, HashMap, VecDeque};

@@ -1,6 +1,6 @@
 //! Runs seeded random histories against raft-engine and against the example that offers its calls
-//! on Seawall, and compares every answer. Each deliberate difference is listed in
-//! `docs/embed/raft-engine.md`.
+//! on Seawall, and compares every answer. Each deliberate difference is listed in that example's
+//! header.
 
 #[path = "../../../../examples/raft_engine_api/engine.rs"]
 #[allow(unreachable_pub)]
