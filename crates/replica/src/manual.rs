@@ -10,8 +10,8 @@ mod operate_cluster_tls {}
 #[doc = include_str!("../../../docs/operate/monitoring.md")]
 mod operate_monitoring {}
 
-#[doc = include_str!("../../../docs/service/creating-partitions.md")]
-mod service_creating_partitions {}
+#[doc = include_str!("../../../docs/service/commands.md")]
+mod service_commands {}
 
 #[cfg(feature = "tls")]
 #[doc = include_str!("../../../docs/service/host.md")]
@@ -30,17 +30,8 @@ mod service_reads {}
 #[doc = include_str!("../../../docs/service/state-machine.md")]
 mod service_state_machine {}
 
-#[doc = include_str!("../../../docs/service/stream-producers.md")]
-mod service_stream_producers {}
-
-#[doc = include_str!("../../../docs/service/stream-retention.md")]
-mod service_stream_retention {}
-
 #[doc = include_str!("../../../docs/service/streams.md")]
 mod service_streams {}
-
-#[doc = include_str!("../../../docs/service/timeouts.md")]
-mod service_timeouts {}
 
 #[doc = include_str!("../../../docs/start/service.md")]
 mod start_service {}
