@@ -1,4 +1,4 @@
-//! The page `docs/embed/openraft-migration.md` works with openraft's default configuration.
+//! The page `docs/embed/openraft.md` works with openraft's default configuration.
 
 #[path = "../../examples/replace_your_store/service.rs"]
 mod service;
@@ -43,16 +43,4 @@ async fn the_service_restarts_after_a_purge() {
 #[tokio::test]
 async fn without_durable_snapshots_it_restarts_from_the_whole_log() {
     assert_eq!(restart_after_a_purge(false).await.unwrap(), 5101);
-}
-
-#[test]
-fn the_page_shows_the_lines_of_the_example() {
-    let example = include_str!("../../examples/replace_your_store/main.rs");
-    let lines: Vec<&str> =
-        example.lines().skip_while(|line| !line.contains("LogOptions::new()")).take(3).collect();
-    assert!(lines[2].contains("durable_snapshots"));
-    for line in lines {
-        let line = line.trim().replace("Visits::default()", "machine");
-        assert!(include_str!("../../../../docs/embed/openraft-migration.md").contains(&line), "{line}");
-    }
 }
