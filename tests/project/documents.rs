@@ -263,8 +263,7 @@ fn options_in_sources(directory: &str, builder: &str) -> BTreeSet<String> {
 
 #[test]
 fn the_table_of_options_has_every_option() {
-    let read = |name: &str| std::fs::read_to_string(root().join("docs/reference").join(name)).unwrap();
-    let page = ["options.md", "options-host.md"].map(read).concat();
+    let page = std::fs::read_to_string(root().join("docs/reference/options.md")).unwrap();
     for (builder, directory) in BUILDERS {
         let options = options_in_sources(directory, builder);
         assert!(options.len() > 2, "{directory} has no options of {builder}");
@@ -272,7 +271,7 @@ fn the_table_of_options_has_every_option() {
         assert_eq!(
             documented_options(&page, builder),
             options,
-            "docs/reference/options*.md differ for {builder}"
+            "docs/reference/options.md differs for {builder}"
         );
     }
 }
