@@ -191,19 +191,35 @@ fn files_of_groups_have_no_import_cycle() {
     assert!(files_in_cycles(graph).contains(&"groups::purge".to_owned()));
 }
 
-/// The folders of the replica, highest first, from the table in docs/internals/architecture.md.
-fn order_of_replica() -> Vec<String> {
-    let text = std::fs::read_to_string(root().join("docs/internals/architecture.md")).unwrap();
-    let table = text.split_once("## Replicated services").unwrap().1.split_once("|---|---|\n").unwrap().1;
-    let cells = table.lines().map_while(|line| line.strip_prefix("| ")?.split('|').next());
-    let names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
-    names.map(|name| name.trim_end_matches(".rs").to_owned()).collect()
-}
+/// The modules of the replica, highest first.
+const REPLICA_ORDER: &[&str] = &[
+    "host_options",
+    "partitions",
+    "admin",
+    "api",
+    "driver",
+    "member",
+    "leader",
+    "apply",
+    "stream",
+    "init",
+    "health",
+    "network",
+    "mailbox",
+    "context",
+    "balance",
+    "rebuild",
+    "identity",
+    "wire",
+    "application",
+    "error",
+    "reason",
+    "util",
+];
 
 #[test]
-fn folders_of_the_replica_import_in_the_documented_order() {
-    let order = order_of_replica();
-    let rank = |path: &str| order.iter().position(|name| path.split("::").next() == Some(name));
+fn folders_of_the_replica_import_only_lower_ones() {
+    let rank = |path: &str| REPLICA_ORDER.iter().position(|name| path.split("::").next() == Some(name));
     let mut wrong = Vec::new();
     for (file, text) in sources_in("crates/replica/src") {
         let below = file.strip_prefix(root().join("crates/replica/src")).unwrap().with_extension("");
@@ -212,7 +228,7 @@ fn folders_of_the_replica_import_in_the_documented_order() {
         if ["lib", "fuzzing", "manual"].contains(&module.as_str()) || module.ends_with("tests") {
             continue;
         }
-        let own = rank(&module).unwrap_or_else(|| panic!("add {module} to docs/internals/architecture.md"));
+        let own = rank(&module).unwrap_or_else(|| panic!("add {module} to REPLICA_ORDER"));
         let is_upward = |path: &String| rank(path).is_some_and(|theirs| theirs < own);
         let imported = imports(module.trim_end_matches("::mod"), &text).into_iter();
         wrong.extend(imported.filter(is_upward).map(|path| format!("{module} imports {path}")));
