@@ -152,7 +152,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses commands, because the disks of their group are nearly full"
-          description: "Add space, or delete data. See docs/recover/host-full-disk.md."
+          description: "Add space, or delete data. See docs/recover/full-disk.md."
 
       - alert: SeawallReplicaNearlyFull
         expr: seawall_replica_nearly_full > 0 unless seawall_full > 0
@@ -160,7 +160,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full"
-          description: "A large group refuses commands once half of its voters are. See docs/recover/host-full-disk.md."
+          description: "A large group refuses commands once half of its voters are. See docs/recover/full-disk.md."
 
       - alert: SeawallReplicaDegraded
         expr: seawall_replica_degraded_groups > 0

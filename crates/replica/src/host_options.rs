@@ -110,7 +110,7 @@ impl HostOptions {
     ///
     /// The hosts of a group can turn the option on or off one at a time. **The log alone then no
     /// longer restores the group**, so back up the database too
-    /// (`docs/operate/cluster-database-backups.md`).
+    /// (`docs/operate/backups.md`).
     pub fn snapshots_on_demand(mut self, is_on: bool) -> Self {
         self.settings.snapshots_on_demand = is_on;
         self

@@ -1,8 +1,5 @@
 //! Compiles the Rust code in the manual's pages as doctests.
 
-#[doc = include_str!("../../../docs/operate/cluster-new-address.md")]
-mod operate_cluster_new_address {}
-
 #[doc = include_str!("../../../docs/operate/cluster-tls.md")]
 mod operate_cluster_tls {}
 
@@ -10,8 +7,8 @@ mod operate_cluster_tls {}
 #[doc = include_str!("../../../docs/operate/monitoring.md")]
 mod operate_monitoring {}
 
-#[doc = include_str!("../../../docs/service/creating-partitions.md")]
-mod service_creating_partitions {}
+#[doc = include_str!("../../../docs/service/commands.md")]
+mod service_commands {}
 
 #[cfg(feature = "tls")]
 #[doc = include_str!("../../../docs/service/host.md")]
@@ -30,17 +27,8 @@ mod service_reads {}
 #[doc = include_str!("../../../docs/service/state-machine.md")]
 mod service_state_machine {}
 
-#[doc = include_str!("../../../docs/service/stream-producers.md")]
-mod service_stream_producers {}
-
-#[doc = include_str!("../../../docs/service/stream-retention.md")]
-mod service_stream_retention {}
-
 #[doc = include_str!("../../../docs/service/streams.md")]
 mod service_streams {}
-
-#[doc = include_str!("../../../docs/service/timeouts.md")]
-mod service_timeouts {}
 
 #[doc = include_str!("../../../docs/start/service.md")]
 mod start_service {}

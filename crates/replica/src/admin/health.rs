@@ -1,7 +1,7 @@
 //! Judges the state of a cluster. [`Summary`] is the JSON of `seawall cluster status`.
 //!
 //! *Healthy* means that any one host may be stopped, and every group with a voter to spare goes on
-//! promptly (W29 in `docs/reference/guarantees-service.md`).
+//! promptly (W29 in `docs/reference/guarantees.md`).
 
 #![allow(missing_docs, clippy::must_use_candidate)] // Not a stable API.
 
@@ -253,7 +253,7 @@ fn several_groups(group: &Group, others: &[u64]) -> String {
     format!(
         "{count} groups have this id, one on hosts {of_view:?} and {}. Each may have commands that another \
          lacks, so back up all of them before you change any. Send clients to only one, and see \
-         docs/recover/two-groups.md",
+         docs/recover/diverged-member.md",
         of_others.join(" and ")
     )
 }

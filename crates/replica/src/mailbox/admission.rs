@@ -1,4 +1,4 @@
-//! Admission control (guarantee W23 in `docs/reference/guarantees-service.md`): refuses a new
+//! Admission control (guarantee W23 in `docs/reference/guarantees.md`): refuses a new
 //! command, before it has any effect, when accepting it would exceed the memory limit or the group
 //! could not apply it soon.
 //!

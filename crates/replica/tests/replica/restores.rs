@@ -421,7 +421,10 @@ async fn the_status_lists_each_of_three_groups_with_one_id() {
     }
     cluster.settle().await;
     let text = problems_of(&cluster).await;
-    assert!(text.contains("3 groups have this id") && text.contains("docs/recover/two-groups.md"), "{text}");
+    assert!(
+        text.contains("3 groups have this id") && text.contains("docs/recover/diverged-member.md"),
+        "{text}"
+    );
     assert!((1..=3).all(|id| text.contains(&format!("one on hosts [{id}]"))), "{text}");
 }
 

@@ -294,7 +294,7 @@ impl Search {
         self.start_after_loss(self.world.history.newest());
     }
 
-    /// `docs/recover/lost-standby.md`
+    /// `docs/operate/standby-disk.md`
     fn lose_standby(&mut self) {
         let world = &mut self.world;
         world.stop();
@@ -353,7 +353,7 @@ impl Search {
         }
     }
 
-    /// `docs/recover/restore-from-archive.md`, from a backup alone.
+    /// `docs/recover/restore.md`, from a backup alone.
     fn restore_backup(&mut self) {
         let Some(n) = self.any_backup() else { return };
         self.world.stop();
@@ -374,7 +374,7 @@ impl Search {
         }
     }
 
-    /// `docs/recover/restore-from-archive.md`, with the state of a backup and the latest records.
+    /// `docs/recover/restore.md`, with the state of a backup and the latest records.
     fn restore_archive(&mut self) {
         // Too few seeds would draw these steps in this order by themselves.
         if self.world.rng.below(2) == 0 {

@@ -54,7 +54,7 @@ pub(crate) enum IdentityTrouble {
     #[error(
         "host {host} leads another history of this group, from a backup or a new directory, and is ignored. If \
          that is a mistake, stop its replica. If the group was restored there on purpose, keep a copy of this \
-         directory, then reset this replica: see docs/recover/reset-replica.md"
+         directory, then reset this replica: see docs/recover/failed-replica.md"
     )]
     OtherHistory { host: u64 },
     #[error(
@@ -82,13 +82,13 @@ pub(crate) enum IdentityFailure {
     #[error(
         "this member is the only voter of the group here, but member {leader} leads another group with this id, \
          which also lists this member. If this member's directory was replaced or restored, keep a copy of it, \
-         then reset this replica: see docs/recover/reset-replica.md"
+         then reset this replica: see docs/recover/failed-replica.md"
     )]
     Rivalled { leader: u64 },
     #[error(
         "member {leader} leads the group from a restored backup, or has founded it again, and this replica may \
          have entries that the group lacks. Keep a copy of its directory, then reset this replica: see \
-         docs/recover/reset-replica.md"
+         docs/recover/failed-replica.md"
     )]
     OtherHistory { leader: u64 },
     #[error(
