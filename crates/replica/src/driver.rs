@@ -209,7 +209,7 @@ impl Driver {
         for member in self.slots.drain(..).flatten() {
             member.mailbox().end(&Error::Stopped { group: member.mailbox().group() });
         }
-        self.network.flush_heartbeats();
+        self.network.flush();
         for stopper in self.stoppers {
             // The caller may be gone.
             stopper.send(()).ok();
@@ -374,6 +374,6 @@ impl Driver {
             }
         }
         self.in_turn = members;
-        self.network.flush_heartbeats();
+        self.network.flush();
     }
 }

@@ -77,12 +77,12 @@ impl Outbox {
         }
         let stamp = self.stamps.for_answer(asker);
         self.network
-            .send(asker.member, Frame { group: self.group, stamp, body: Body::Registration(message) });
+            .queue(asker.member, &Frame { group: self.group, stamp, body: Body::Registration(message) });
     }
 
-    /// Returns false if the frame was dropped.
+    /// Sends a frame at the end of the driver's turn. Returns false if the frame was dropped.
     pub(crate) fn send(&self, to: u64, body: Body) -> bool {
-        self.network.send(to, Frame { group: self.group, stamp: self.stamp_for(to), body })
+        self.network.queue(to, &Frame { group: self.group, stamp: self.stamp_for(to), body })
     }
 
     /// Adds a heartbeat to the frame that the driver sends at the end of its turn.
@@ -137,7 +137,7 @@ impl Outbox {
             None if message.get_msg_type() == MessageType::MsgAppend => {
                 return self.send_append(message, may_delay);
             }
-            None => _ = self.send(to, Body::Raft(Box::new(message))),
+            None => _ = self.send(to, Body::Raft(message)),
         }
         true
     }
@@ -165,7 +165,7 @@ impl Outbox {
         if !append.entries.is_empty() {
             self.strip_if_repeated(&mut append);
         }
-        self.send(to, Body::Raft(Box::new(append)))
+        self.send(to, Body::Raft(append))
     }
 
     pub(crate) fn shrink_to_fit(&mut self) {
@@ -184,7 +184,7 @@ impl Outbox {
     pub(crate) fn send_notices(&mut self) {
         for notice in std::mem::take(&mut self.notices) {
             // If the notice is dropped, the next heartbeat carries the commit index.
-            self.send(notice.to, Body::Raft(Box::new(notice)));
+            self.send(notice.to, Body::Raft(notice));
         }
     }
 }

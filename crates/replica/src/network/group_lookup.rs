@@ -61,7 +61,10 @@ pub(crate) async fn congested_hosts(
     let mut pending = network.lookups().begin(hosts.len());
     for peer in hosts.iter().filter_map(|host| network.peer(*host)) {
         // No answer comes if the queue is full. Any group serves.
-        peer.send_behind_entries(frame(u64::MAX, GroupLookup::Question { number: pending.number() }));
+        peer.send_on(
+            super::peer::Lane::Bulk,
+            &frame(u64::MAX, GroupLookup::Question { number: pending.number() }),
+        );
     }
     while !hosts.is_empty()
         && let Ok(Some(answer)) = tokio::time::timeout_at(deadline, pending.next_answer()).await

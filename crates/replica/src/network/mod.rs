@@ -23,6 +23,7 @@ mod network;
 mod peer;
 mod pending_answers;
 mod receiving;
+mod send_queue;
 mod sending;
 mod snapshot_queue;
 mod snapshots;

@@ -9,14 +9,14 @@ use parking_lot::{Mutex, RwLock};
 use seawall::raft::RaftLog;
 use seawall::raft::raft::Storage as _;
 use seawall::raft::raft::eraftpb::MessageType;
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use super::awaited_replies::AwaitedReplies;
 use super::group_lookup::Lookups;
 use super::heartbeat_channel::Received;
 use super::init_exchange::InitExchange;
-use super::peer::{Interest, Lane, Peer, QueuedFrame, Source};
+use super::peer::{Interest, Lane, Peer, Source};
 use super::snapshot_queue::SnapshotQueue;
 use crate::context::Context;
 use crate::context::telemetry::event;
@@ -51,7 +51,7 @@ pub(crate) struct Link {
 
 /// Starts the task that serves one send queue. It is passed in as a function pointer to avoid a
 /// module cycle: `sending` already depends on this module.
-pub(super) type StartSender = fn(&Arc<Network>, Arc<Peer>, Lane, mpsc::Receiver<QueuedFrame>);
+pub(super) type StartSender = fn(&Arc<Network>, Arc<Peer>, Lane);
 
 pub(crate) struct Network {
     context: Arc<Context>,
@@ -74,8 +74,8 @@ pub(crate) struct Network {
     init_exchange: InitExchange,
     snapshots: SnapshotQueue,
     inbound_bytes: Arc<Semaphore>,
-    /// Whether heartbeats may be waiting for [`Network::flush_heartbeats`].
-    has_heartbeats: AtomicBool,
+    /// Whether frames or heartbeats may be waiting for [`Network::flush`].
+    has_queued: AtomicBool,
     /// Whether [`Network::meet_peers`] has been called.
     is_meeting: AtomicBool,
     /// The drivers that have ticked since the last host heartbeat, and how often.
@@ -106,7 +106,7 @@ impl Network {
             init_exchange: InitExchange::default(),
             snapshots: SnapshotQueue::new(context.settings.limits),
             inbound_bytes: Arc::new(Semaphore::new(context.settings.limits.inbound_bytes as usize)),
-            has_heartbeats: AtomicBool::new(false),
+            has_queued: AtomicBool::new(false),
             is_meeting: AtomicBool::new(false),
             ticked: Mutex::default(),
         })
@@ -248,7 +248,7 @@ impl Network {
             return peer.set_address(address, source);
         }
         let unreachable = self.context.metrics.peer_unreachable(id);
-        let (peer, queues) = Peer::new(
+        let peer = Peer::new(
             id,
             (address, source),
             Arc::clone(&self.generation),
@@ -258,8 +258,8 @@ impl Network {
         peers.insert(id, Arc::clone(&peer));
         drop(peers);
         self.generation.fetch_add(1, Ordering::Release);
-        for (lane, queue) in queues {
-            (self.start_sender)(self, Arc::clone(&peer), lane, queue);
+        for lane in Lane::ALL {
+            (self.start_sender)(self, Arc::clone(&peer), lane);
         }
     }
 
@@ -328,7 +328,23 @@ impl Network {
         self.peer(id).map(Peer::register_interest)
     }
 
-    /// Queues a frame for a member without waiting. Returns false if the frame was dropped.
+    /// Like [`Network::send`], but the frame waits for [`Network::flush`], with which a driver ends
+    /// its turn.
+    pub(crate) fn queue(&self, to: u64, frame: &Frame) -> bool {
+        let is_queued = !hooks::takes(RareBranch::FullSendQueue)
+            && self.peers.read().get(&to).is_some_and(|peer| peer.queue(Lane::of(frame)).push(frame));
+        self.has_queued.store(true, Ordering::Release);
+        is_queued
+    }
+
+    /// Sends the queued frames, and the queued heartbeats in one frame for each peer.
+    pub(crate) fn flush(&self) {
+        if self.has_queued.swap(false, Ordering::AcqRel) {
+            self.peers.read().values().for_each(|peer| peer.flush());
+        }
+    }
+
+    /// Sends a frame to a member without waiting. Returns false if the frame was dropped.
     pub(crate) fn send(&self, to: u64, frame: Frame) -> bool {
         !hooks::takes(RareBranch::FullSendQueue)
             && self.peers.read().get(&to).is_some_and(|peer| peer.send(frame))
@@ -440,14 +456,7 @@ impl Network {
     pub(crate) fn queue_heartbeat(&self, to: u64, heartbeat: Heartbeat) {
         if let Some(peer) = self.peers.read().get(&to) {
             peer.heartbeats().push(heartbeat, |frame| _ = peer.send(frame));
-            self.has_heartbeats.store(true, Ordering::Release);
-        }
-    }
-
-    /// Sends the queued heartbeats, in one frame for each peer.
-    pub(crate) fn flush_heartbeats(&self) {
-        if self.has_heartbeats.swap(false, Ordering::AcqRel) {
-            self.peers.read().values().for_each(|peer| peer.heartbeats().flush(|frame| _ = peer.send(frame)));
+            self.has_queued.store(true, Ordering::Release);
         }
     }
 

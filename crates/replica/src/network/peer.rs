@@ -1,26 +1,19 @@
 //! The state of another member as this host sees it: address, version, reachability, send queues.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use seawall::raft::raft::eraftpb::MessageType;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, watch};
 
 use super::error::{ConnectionError, UnreachablePeer};
 use super::heartbeat_channel::HeartbeatChannel;
+use super::send_queue::SendQueue;
 use crate::context::limits::Limits;
 use crate::context::telemetry::{Gauge, event};
-use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::starts::Start;
-
-/// The capacity of one send queue, which is also limited in bytes.
-const MAX_FRAMES: usize = 8192;
-
-/// A frame of at least this many bytes is not queued while an identical frame is in the queue.
-const LARGE: usize = 64 << 10;
 
 /// Where an address comes from, which decides its precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +52,19 @@ pub(super) enum Lane {
     Bulk,
 }
 
+impl Lane {
+    pub(super) const ALL: [Lane; 2] = [Lane::Control, Lane::Bulk];
+
+    pub(super) fn of(frame: &Frame) -> Lane {
+        match &frame.body {
+            Body::Raft(message) if message.get_msg_type() == MessageType::MsgAppend => Lane::Bulk,
+            Body::Repair(message) if message.payload_bytes() > 0 => Lane::Bulk,
+            Body::Command(_) => Lane::Bulk,
+            _ => Lane::Control,
+        }
+    }
+}
+
 pub(super) struct Peer {
     id: u64,
     /// Subscribers are notified when the connections must be reopened.
@@ -79,8 +85,8 @@ pub(super) struct Peer {
     /// The number of [`Interest`] guards, which keep a connection to this peer open even without
     /// traffic.
     interest: AtomicUsize,
-    control: SendQueue,
-    bulk: SendQueue,
+    control: LaneState,
+    bulk: LaneState,
     heartbeats: HeartbeatChannel,
 }
 
@@ -101,46 +107,9 @@ impl Drop for Connected<'_> {
     }
 }
 
-struct SendQueue {
-    frames: mpsc::Sender<QueuedFrame>,
-    max_bytes: u64,
-    usage: Arc<Usage>,
+struct LaneState {
+    queue: SendQueue,
     retry: Notify,
-}
-
-#[derive(Default)]
-struct Usage {
-    bytes: AtomicUsize,
-    large: Mutex<HashSet<Key>>,
-}
-
-/// Identifies the content of a large frame.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Key {
-    Append { group: u64, term: u64, index: u64, entries: usize },
-    Command { session: u128, number: u64 },
-}
-
-pub(super) struct QueuedFrame {
-    pub(super) frame: Frame,
-    /// The frame's share of its queue's limits, held until the frame has been written.
-    pub(super) charge: Charge,
-}
-
-/// A frame's share of its queue's limits.
-pub(super) struct Charge {
-    usage: Arc<Usage>,
-    bytes: usize,
-    key: Option<Key>,
-}
-
-impl Drop for Charge {
-    fn drop(&mut self) {
-        self.usage.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        if let Some(key) = &self.key {
-            self.usage.large.lock().remove(key);
-        }
-    }
 }
 
 /// Keeps a connection to a peer open even without traffic. Followers never send each other Raft
@@ -156,24 +125,16 @@ impl Drop for Interest {
 }
 
 impl Peer {
-    /// Creates a peer, and also returns the receiving ends of its two send queues.
     pub(super) fn new(
         id: u64,
         address: (String, Source),
         generation: Arc<AtomicU64>,
         unreachable: Gauge,
         limits: &Limits,
-    ) -> (Arc<Peer>, [(Lane, mpsc::Receiver<QueuedFrame>); 2]) {
-        let (control, of_control) = mpsc::channel(MAX_FRAMES);
-        let (bulk, of_bulk) = mpsc::channel(MAX_FRAMES);
-        let queue = |frames| SendQueue {
-            frames,
-            max_bytes: limits.send_queue_bytes,
-            usage: Arc::default(),
-            retry: Notify::new(),
-        };
+    ) -> Arc<Peer> {
+        let lane = || LaneState { queue: SendQueue::new(limits.send_queue_bytes), retry: Notify::new() };
         let is_listed = address.1.is_local();
-        let peer = Peer {
+        Arc::new(Peer {
             id,
             addresses: watch::Sender::new(Addresses { current: address, alternative: None }),
             application_version: Mutex::default(),
@@ -184,11 +145,10 @@ impl Peer {
             is_listed: AtomicBool::new(is_listed),
             unreachable,
             interest: AtomicUsize::new(0),
-            control: queue(control),
-            bulk: queue(bulk),
+            control: lane(),
+            bulk: lane(),
             heartbeats: HeartbeatChannel::default(),
-        };
-        (Arc::new(peer), [(Lane::Control, of_control), (Lane::Bulk, of_bulk)])
+        })
     }
 
     pub(super) fn id(&self) -> u64 {
@@ -352,54 +312,37 @@ impl Peer {
     }
 
     pub(super) async fn retry_requested(&self, lane: Lane) {
-        self.queue(lane).retry.notified().await;
+        self.lane(lane).retry.notified().await;
     }
 
     pub(super) fn heartbeats(&self) -> &HeartbeatChannel {
         &self.heartbeats
     }
 
-    fn queue(&self, lane: Lane) -> &SendQueue {
+    fn lane(&self, lane: Lane) -> &LaneState {
         if lane == Lane::Bulk { &self.bulk } else { &self.control }
     }
 
-    /// Queues a frame without waiting. Returns false if the queue is full.
+    pub(super) fn queue(&self, lane: Lane) -> &SendQueue {
+        &self.lane(lane).queue
+    }
+
+    /// Sends a frame without waiting. Returns false if the queue is full.
     pub(super) fn send(&self, frame: Frame) -> bool {
-        let group = frame.group;
-        let (lane, key) = match &frame.body {
-            Body::Raft(m) if m.get_msg_type() == MessageType::MsgAppend => (
-                Lane::Bulk,
-                Some(Key::Append { group, term: m.term, index: m.index, entries: m.entries.len() }),
-            ),
-            Body::Command(entry) => {
-                let key =
-                    |header: CommandHeader| Key::Command { session: header.session, number: header.number };
-                (Lane::Bulk, CommandHeader::of(entry).map(key))
-            }
-            Body::Repair(message) if message.payload_bytes() > 0 => (Lane::Bulk, None),
-            _ => (Lane::Control, None),
-        };
-        self.enqueue(frame, lane, key)
+        self.send_on(Lane::of(&frame), &frame)
     }
 
-    /// Like [`Peer::send`], behind the entries and commands that are on their way.
-    #[cfg(feature = "admin")]
-    pub(super) fn send_behind_entries(&self, frame: Frame) -> bool {
-        self.enqueue(frame, Lane::Bulk, None)
-    }
-
-    fn enqueue(&self, frame: Frame, lane: Lane, key: Option<Key>) -> bool {
-        let bytes = frame.weight();
+    pub(super) fn send_on(&self, lane: Lane, frame: &Frame) -> bool {
         let queue = self.queue(lane);
-        let key = key.filter(|_| bytes >= LARGE);
-        // On a slow link, retransmissions would queue up behind the copy that is still being
-        // written.
-        if key.is_some_and(|key| !queue.usage.large.lock().insert(key)) {
-            return true;
-        }
-        let queued = queue.usage.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let charge = Charge { usage: Arc::clone(&queue.usage), bytes, key };
-        let fits = queued == 0 || (queued + bytes) as u64 <= queue.max_bytes;
-        fits && queue.frames.try_send(QueuedFrame { frame, charge }).is_ok()
+        let is_queued = queue.push(frame);
+        queue.flush();
+        is_queued
+    }
+
+    /// Sends the heartbeats and the frames that are queued.
+    pub(super) fn flush(&self) {
+        self.heartbeats.flush(|frame| _ = self.control.queue.push(&frame));
+        self.control.queue.flush();
+        self.bulk.queue.flush();
     }
 }

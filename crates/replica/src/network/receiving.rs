@@ -259,7 +259,7 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
     let weight = frame.weight();
     let Frame { group, stamp, body } = frame;
     let kind = match body {
-        Body::Raft(message) if message.from == from => EventKind::Raft(message),
+        Body::Raft(message) if message.from == from => EventKind::Raft(Box::new(message)),
         Body::Repair(message) if message.sender() == from => EventKind::Repair(message),
         Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } => return Ok(()),
         Body::Heartbeats { .. } | Body::HostReport(_) | Body::AddressLookup(_) => return Ok(()),

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
-use tokio::sync::mpsc::Receiver;
+use tokio::task::coop::consume_budget;
 use tokio::time::{sleep, timeout};
 
 use super::error::{ConnectionError, UnreachablePeer};
 use super::handshake::{Outgoing, connect};
 use super::network::Network;
-use super::peer::{Lane, Peer, QueuedFrame};
-use crate::wire::frame::{CHUNK, KEEPALIVE, write_bytes};
+use super::peer::{Lane, Peer};
+use crate::wire::frame::{KEEPALIVE, write_bytes, write_frame};
 use crate::wire::introduction::Purpose;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
@@ -29,14 +29,11 @@ struct Sender {
     network: Arc<Network>,
     peer: Arc<Peer>,
     lane: Lane,
-    queue: Receiver<QueuedFrame>,
-    /// A frame that was taken from the queue and is not yet written.
-    next: Option<QueuedFrame>,
     backoff: Duration,
 }
 
-pub(super) fn start(network: &Arc<Network>, peer: Arc<Peer>, lane: Lane, queue: Receiver<QueuedFrame>) {
-    let sender = Sender { network: Arc::clone(network), peer, lane, queue, next: None, backoff: MIN_BACKOFF };
+pub(super) fn start(network: &Arc<Network>, peer: Arc<Peer>, lane: Lane) {
+    let sender = Sender { network: Arc::clone(network), peer, lane, backoff: MIN_BACKOFF };
     network.context().tasks.spawn(sender.run());
 }
 
@@ -46,9 +43,10 @@ impl Sender {
         let is_control = self.lane == Lane::Control;
         let mut is_requested = false;
         loop {
-            if self.next.is_none() && !(is_control && (is_requested || peer.has_interest())) {
+            if !(is_control && (is_requested || peer.has_interest())) {
                 tokio::select! {
-                    next = self.queue.recv() => self.next = next,
+                    biased;
+                    () = peer.queue(self.lane).wait() => {}
                     () = peer.retry_requested(Lane::Control), if is_control => {}
                 }
             }
@@ -75,12 +73,15 @@ impl Sender {
     }
 
     /// Drops frames while the peer is unreachable. They would be stale when it returns.
-    async fn discard(&mut self) {
-        if let Some(queued) = self.next.take() {
-            self.network.report_unsent(self.peer.id(), queued.frame);
-        }
-        while let Some(queued) = self.queue.recv().await {
-            self.network.report_unsent(self.peer.id(), queued.frame);
+    async fn discard(&self) {
+        let queue = self.peer.queue(self.lane);
+        loop {
+            queue.wait().await;
+            if let Some(chunk) = queue.take() {
+                chunk.frames().for_each(|frame| self.network.report_unsent(self.peer.id(), frame));
+            }
+            // The drivers get the time to handle the reports, and the caller to end this call.
+            consume_budget().await;
         }
     }
 
@@ -104,30 +105,18 @@ impl Sender {
     }
 
     /// Writes frames until that fails, and returns why.
-    async fn write(&mut self, mut to: impl AsyncWrite + Unpin) -> ConnectionError {
-        let mut bytes = Vec::new();
-        let mut charges = Vec::new();
+    async fn write(&self, mut to: impl AsyncWrite + Unpin) -> ConnectionError {
+        let queue = self.peer.queue(self.lane);
         loop {
-            while bytes.len() < CHUNK
-                && let Some(QueuedFrame { frame, charge }) =
-                    self.next.take().or_else(|| self.queue.try_recv().ok())
-            {
-                if let Err(e) = frame.encode(&mut bytes) {
-                    return e.into();
-                }
-                charges.push(charge);
-            }
-            if bytes.is_empty() {
+            let written = match queue.take() {
+                Some(chunk) => write_bytes(&mut to, chunk.bytes(), MAX_BACKPRESSURE).await,
                 // A keepalive.
-                bytes.extend([0; 4]);
-            }
-            if let Err(e) = write_bytes(&mut to, &bytes, MAX_BACKPRESSURE).await {
+                None => write_frame(&mut to, &[], MAX_BACKPRESSURE).await,
+            };
+            if let Err(e) = written {
                 return e.into();
             }
-            charges.clear();
-            bytes.clear();
-            bytes.shrink_to(2 * CHUNK);
-            self.next = timeout(KEEPALIVE, self.queue.recv()).await.ok().flatten();
+            timeout(KEEPALIVE, queue.wait()).await.ok();
         }
     }
 }

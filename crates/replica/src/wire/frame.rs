@@ -45,8 +45,9 @@ pub(crate) struct Frame {
 }
 
 #[derive(Debug, PartialEq)]
+#[allow(clippy::large_enum_variant)] // Most frames are Raft's, and none is stored.
 pub(crate) enum Body {
-    Raft(Box<Message>),
+    Raft(Message),
     /// The data of an entry, forwarded to the leader.
     Command(Vec<u8>),
     /// A forwarded command was not appended. With a `refusal`, no leader will append it.
@@ -204,7 +205,7 @@ impl Frame {
         }
     }
 
-    /// Appends the frame with its length prefix.
+    /// Appends the frame with its length prefix, or nothing if it is too large.
     pub(crate) fn encode(&self, to: &mut Vec<u8>) -> io::Result<()> {
         let start = to.len();
         to.extend([0; 4]);
@@ -232,7 +233,7 @@ impl Frame {
         put_u64(to, self.group);
         self.stamp.encode(to);
         self.body.encode(to);
-        let prefix = length_prefix(to.len() - start - 4)?;
+        let prefix = length_prefix(to.len() - start - 4).inspect_err(|_| to.truncate(start))?;
         to.iter_mut().skip(start).zip(prefix).for_each(|(slot, byte)| *slot = byte);
         Ok(())
     }
@@ -297,7 +298,7 @@ impl Body {
 
     fn decode(kind: u8, from: &mut Cursor<'_>) -> Option<Body> {
         Some(match kind {
-            1 => Body::Raft(Box::new(protobuf::decode(from.rest())?)),
+            1 => Body::Raft(protobuf::decode(from.rest())?),
             2 => Body::Command(from.rest().to_vec()),
             3 => {
                 let session = from.u128()?;
@@ -395,7 +396,7 @@ mod tests {
         let whereabouts =
             Whereabouts { leader: Some(2), voters: vec![1, 2, 3], learners: vec![4], is_protected: true };
         vec![
-            of_replica(Body::Raft(message.clone())),
+            of_replica(Body::Raft(*message.clone())),
             of_replica(Body::Command(b"add".to_vec())),
             of_replica(Body::Rejected { session: 1 << 90, number: 2, refusal: None }),
             of_replica(Body::Rejected { session: 1 << 90, number: 2, refusal: Some("too long".to_owned()) }),
