@@ -9,7 +9,7 @@
 //! `--etcd PROGRAM` measures etcd in the rows that have one group, no TLS and no slow sync.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::client_protocol::Connection;
 use crate::etcd::Etcd;
@@ -19,7 +19,7 @@ use crate::usage::Usage;
 use crate::workload::{Variant, Workload};
 use crate::{Failure, arguments, certificates, load};
 
-const ROWS: &str = "1x1,16x1,256x1,16x16,256x256,1000x1000,16x1:1ms,16x1:64k,16x1:reads,16x1:tls";
+const ROWS: &str = "1x1,16x1,256x1,16x16,256x256,1000x1000,16x1:1ms,16x1:16k,16x1:64k,16x1:reads,16x1:tls";
 
 const REPLICA: &str = "replica";
 const OTHER_BUILD: &str = "other build";
@@ -39,6 +39,9 @@ const RATIOS: [[&str; 2]; 7] = [
     [REPLICA, ON_RAFT_ENGINE],
     [REPLICA, OTHER_BUILD],
 ];
+
+/// A founder leads all its groups, until the hosts have been up for about seven seconds.
+const BALANCING: Duration = Duration::from_secs(20);
 
 /// Three running servers.
 struct Cluster {
@@ -69,6 +72,24 @@ impl Cluster {
         let dir = tempfile::tempdir()?;
         certificates::create(dir.path())?;
         Ok(Cluster { name, servers: start(dir.path())?, _dir: dir })
+    }
+
+    /// Waits until each member leads about a third of the groups, as those of the loop do from the
+    /// start.
+    fn await_balance(&mut self, groups: u64) -> Result<(), Failure> {
+        let Servers::Members(servers) = &mut self.servers else { return Ok(()) };
+        let most = groups.div_ceil(3) + groups / 25;
+        let begun = Instant::now();
+        while begun.elapsed() < BALANCING {
+            let leaders = await_leaders(servers, groups)?;
+            let led_by = |member| leaders.iter().filter(|leader| **leader == member).count() as u64;
+            if (1..=3).all(|member| led_by(member) <= most) {
+                return Ok(());
+            }
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        eprintln!("the leaders of {} are not balanced after {BALANCING:?}", self.name);
+        Ok(())
     }
 
     async fn sample(&mut self, workload: Workload, span: Duration) -> Result<Sample, Failure> {
@@ -172,6 +193,7 @@ pub(crate) async fn measure() -> Result<(), Failure> {
         let workload: Workload = row.parse()?;
         let mut clusters = start_clusters(row, workload)?;
         for cluster in &mut clusters {
+            cluster.await_balance(workload.groups)?;
             cluster.sample(workload, span).await?;
         }
         let mut samples = vec![Vec::new(); clusters.len()];

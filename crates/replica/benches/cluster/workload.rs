@@ -5,9 +5,10 @@ use std::str::FromStr;
 use crate::Failure;
 
 const COMMAND_BYTES: usize = 256;
+const MEDIUM_COMMAND_BYTES: usize = 16 << 10;
 const LARGE_COMMAND_BYTES: usize = 64 << 10;
 
-/// Written as `CLIENTSxGROUPS`, with an optional `:1ms`, `:64k`, `:reads` or `:tls`.
+/// Written as `CLIENTSxGROUPS`, with an optional `:1ms`, `:16k`, `:64k`, `:reads` or `:tls`.
 #[derive(Clone, Copy)]
 pub(crate) struct Workload {
     pub(crate) clients: u64,
@@ -20,6 +21,7 @@ pub(crate) enum Variant {
     Plain,
     /// Each sync takes a millisecond.
     SlowSync,
+    MediumCommands,
     LargeCommands,
     LinearizableReads,
     /// Between the members. The clients do not use it.
@@ -39,7 +41,11 @@ impl Workload {
     }
 
     pub(crate) fn command_bytes(self) -> usize {
-        if self.variant == Variant::LargeCommands { LARGE_COMMAND_BYTES } else { COMMAND_BYTES }
+        match self.variant {
+            Variant::MediumCommands => MEDIUM_COMMAND_BYTES,
+            Variant::LargeCommands => LARGE_COMMAND_BYTES,
+            _ => COMMAND_BYTES,
+        }
     }
 }
 
@@ -47,14 +53,16 @@ impl FromStr for Workload {
     type Err = Failure;
 
     fn from_str(text: &str) -> Result<Workload, Failure> {
-        let invalid =
-            || format!("{text:?} is no row: write 16x1, 16x1:1ms, 16x1:64k, 16x1:reads or 16x1:tls");
+        let invalid = || {
+            format!("{text:?} is no row: write 16x1, 16x1:1ms, 16x1:16k, 16x1:64k, 16x1:reads or 16x1:tls")
+        };
         let (counts, variant) = text.split_once(':').unwrap_or((text, ""));
         let (clients, groups) = counts.split_once('x').unwrap_or((counts, "1"));
         let count = |text: &str| text.parse::<u64>().ok().filter(|count| *count > 0).ok_or_else(invalid);
         let variant = match variant {
             "" => Variant::Plain,
             "1ms" => Variant::SlowSync,
+            "16k" => Variant::MediumCommands,
             "64k" => Variant::LargeCommands,
             "reads" => Variant::LinearizableReads,
             "tls" => Variant::Tls,
