@@ -5,6 +5,9 @@
 //!   loop:  wakeup, event or tick ──> prepare the woken groups ──> drive_all ──> act on the outputs
 //! ```
 //!
+//! Buffers cross between tasks, and not messages. A connection hands over the frames of one read
+//! together, and the frames of a turn go to each peer's connection together at its end.
+//!
 //! The driver owns its nodes, and never waits for anything but its next input. A tick skips the
 //! [quiescent](crate::member::quiescence) members, apart from a few that are checked in rotation,
 //! and all of them when a peer or the log has changed.
@@ -26,6 +29,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::error::Error;
+use crate::mailbox::inbox::{Batch, Inbox, InboxSender, inbox};
 use crate::mailbox::route::{Event, Route};
 use crate::mailbox::wakeup::{Wakeup, Wakeups};
 use crate::member::Member;
@@ -33,10 +37,7 @@ use crate::member::driver_clock::DriverClock;
 use crate::member::notice_timer::NoticeTimer;
 use crate::network::Network;
 
-/// The capacity of a driver's inbox. Senders wait when it is full.
-const INBOX: usize = 4096;
-
-/// The maximum number of events that are handled before the nodes are driven.
+/// After this many events, the nodes are driven before further batches are handled.
 const EVENTS_PER_TURN: usize = 1024;
 
 /// The number of groups that a tick checks even if they are quiescent. The checks serve slow
@@ -72,14 +73,14 @@ struct Sweep {
 /// The host's handle on a driver.
 pub(crate) struct DriverHandle {
     wakeups: Arc<Wakeups>,
-    events: mpsc::Sender<Event>,
+    events: InboxSender<Event>,
     control: mpsc::UnboundedSender<DriverCommand>,
 }
 
 struct Driver {
     network: Arc<Network>,
     wakeups: Arc<Wakeups>,
-    inbox: mpsc::Receiver<Event>,
+    inbox: Inbox<Event>,
     control: mpsc::UnboundedReceiver<DriverCommand>,
     /// This host's member of each group, indexed by slot. A slot is never reused, so a late event
     /// cannot reach another group.
@@ -87,8 +88,9 @@ struct Driver {
     /// By slot, whether the member was neither quiescent nor parked after its last turn. A sweep
     /// thus does not touch the memory of the others.
     awake: Vec<bool>,
-    /// Buffers for the slots and the members of a turn. They are empty between turns.
+    /// The slots that have had an event or a tick since the last turn. A slot may be repeated.
     woken: Vec<usize>,
+    /// A buffer that is empty between turns.
     #[allow(clippy::vec_box)] // A member is too large to be moved.
     in_turn: Vec<Box<Member>>,
     clock: DriverClock,
@@ -110,7 +112,7 @@ impl DriverHandle {
     pub(crate) fn start(network: &Arc<Network>, number: usize) -> DriverHandle {
         let context = network.context();
         let wakeups = Arc::new(Wakeups::default());
-        let (events, inbox) = mpsc::channel(INBOX);
+        let (events, inbox) = inbox();
         let (sender, control) = mpsc::unbounded_channel();
         let driver = Driver {
             network: Arc::clone(network),
@@ -159,14 +161,14 @@ impl Driver {
         // Do not make up for missed ticks: after a pause of this process, a burst of ticks would
         // make the peers look silent.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut events = Vec::with_capacity(EVENTS_PER_TURN);
+        let mut batches = Vec::new();
         let mut notices_due = std::pin::pin!(sleep(Duration::ZERO));
         while self.stoppers.is_empty() || !self.slots.iter().flatten().all(|member| member.can_stop()) {
             let mut control = None;
             let is_sweeping = self.sweep.is_some() || self.next_sweep.is_some();
             tokio::select! {
                 () = self.wakeups.wait() => {}
-                _ = self.inbox.recv_many(&mut events, EVENTS_PER_TURN) => {}
+                Some(batch) = self.inbox.recv() => batches.push(batch),
                 first = self.control.recv() => match first {
                     Some(first) => control = Some(first),
                     None => return,
@@ -186,18 +188,13 @@ impl Driver {
             if self.has_concurrent_work || is_sweeping {
                 tokio::task::yield_now().await;
             }
-            while is_sweeping
-                && events.len() < EVENTS_PER_TURN
-                && let Ok(event) = self.inbox.try_recv()
-            {
-                events.push(event);
-            }
+            self.fill_from_inbox(&mut batches);
             // A group is added before any event for it is sent, so control messages come first.
             while let Some(next) = control.take().or_else(|| self.control.try_recv().ok()) {
                 self.obey(next);
             }
-            for event in events.drain(..) {
-                self.handle(event);
+            for batch in batches.drain(..) {
+                batch.events.into_iter().for_each(|event| self.handle(event));
             }
             self.continue_sweep();
             self.turn();
@@ -216,6 +213,16 @@ impl Driver {
         }
     }
 
+    fn fill_from_inbox(&mut self, batches: &mut Vec<Batch<Event>>) {
+        let mut count: usize = batches.iter().map(|batch| batch.events.len()).sum();
+        while count < EVENTS_PER_TURN
+            && let Ok(batch) = self.inbox.try_recv()
+        {
+            count += batch.events.len();
+            batches.push(batch);
+        }
+    }
+
     fn handle(&mut self, event: Event) {
         // A refused append makes the follower reject all later ones, and the leader repeat them.
         let member = self.slots.get(event.slot).and_then(Option::as_ref);
@@ -225,6 +232,7 @@ impl Driver {
         if let Some(Some(member)) = self.slots.get_mut(event.slot) {
             member.set_clock(&self.clock);
             member.handle(event.kind, event.sender);
+            self.woken.push(event.slot);
         }
     }
 
@@ -265,6 +273,7 @@ impl Driver {
             {
                 member.set_clock(&self.clock);
                 member.tick(&mut self.clock);
+                self.woken.push(slot);
                 ticks_left -= 1;
             }
         }
@@ -307,7 +316,6 @@ impl Driver {
                 let slot = wakeup.slot();
                 // A wakeup that came while the group's entry in `slots` was still empty has been
                 // discarded, so wake the group again.
-                wakeup.clear();
                 wakeup.wake_driver();
                 member.set_clock(&self.clock);
                 if !self.stoppers.is_empty() {
@@ -328,7 +336,7 @@ impl Driver {
     }
 
     fn put(&mut self, member: Box<Member>) {
-        let slot = member.mailbox().wakeup().slot();
+        let slot = member.slot();
         if let (Some(slot), Some(is_awake)) = (self.slots.get_mut(slot), self.awake.get_mut(slot)) {
             *is_awake = !(member.is_quiescent() || member.is_parked());
             *slot = Some(member);
@@ -341,7 +349,6 @@ impl Driver {
         let mut members = std::mem::take(&mut self.in_turn);
         members.extend(self.woken.drain(..).filter_map(|slot| self.slots.get_mut(slot)?.take()));
         for member in &mut members {
-            member.mailbox().wakeup().clear();
             member.set_clock(&self.clock);
             member.prepare();
         }
@@ -356,7 +363,7 @@ impl Driver {
             // The outputs are in the order in which the nodes were driven, which is that of this
             // loop.
             member.finish(outputs.next_if(|output| output.group == group), &mut self.clock);
-            let slot = member.mailbox().wakeup().slot();
+            let slot = member.slot();
             if member.outbox().has_notices() {
                 self.notices.start(slot);
             } else {

@@ -14,6 +14,7 @@ pub(crate) mod admission;
 pub(crate) mod corruption;
 pub(crate) mod effects;
 mod flags;
+pub(crate) mod inbox;
 pub(crate) mod reads;
 pub(crate) mod route;
 pub(crate) mod session;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 use seawall::raft::{NodeResult, NodeStatus, RepairMessage, SnapshotReceiving};
-use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
+use super::inbox::{Batches, InboxSender};
 use crate::identity::{Awaited, FrameKind, ReservationKey, SenderLog};
 use crate::wire::admin_request::{Request, Responder};
 use crate::wire::group_lookup::Whereabouts;
@@ -24,7 +24,7 @@ use crate::wire::stamp::{FrameSender, ReplicaId, Stamp};
 pub(crate) struct Route(Arc<Destination>);
 
 struct Destination {
-    driver: mpsc::Sender<Event>,
+    driver: InboxSender<Event>,
     slot: usize,
     /// The stamp of a frame to no replica in particular, for connections and handles.
     stamp: Mutex<Stamp>,
@@ -39,8 +39,9 @@ pub(crate) struct Event {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
+#[allow(clippy::large_enum_variant)] // Most events are Raft's.
 pub(crate) enum EventKind {
-    Raft(Box<Message>),
+    Raft(Message),
     Repair(RepairMessage),
     Registration(Registration),
     /// `epoch` is that of the frame which carried the heartbeat, if the caller is a known member.
@@ -160,7 +161,7 @@ pub(crate) struct Report {
 }
 
 impl Route {
-    pub(crate) fn new(driver: mpsc::Sender<Event>, slot: usize) -> Route {
+    pub(crate) fn new(driver: InboxSender<Event>, slot: usize) -> Route {
         Route(Arc::new(Destination { driver, slot, stamp: Mutex::default() }))
     }
 
@@ -174,27 +175,28 @@ impl Route {
 
     /// Waits for space in the driver's inbox. The event is dropped if the driver has stopped.
     pub(crate) async fn send(&self, kind: EventKind) {
-        drop(self.0.driver.send(Event { slot: self.0.slot, kind, sender: None, _permit: None }).await);
-    }
-
-    /// Like [`Route::send`], for the content of a peer's frame.
-    pub(crate) async fn deliver(
-        &self,
-        sender: FrameSender,
-        kind: EventKind,
-        permit: Option<OwnedSemaphorePermit>,
-    ) {
-        let event = Event { slot: self.0.slot, kind, sender: Some(sender), _permit: permit };
-        // tokio makes a task yield after 128 calls of `send`. On a busy runtime, a connection would
-        // then deliver fewer heartbeats than the drivers produce, and fall behind without end.
-        if let Err(TrySendError::Full(event)) = self.0.driver.try_send(event) {
-            drop(self.0.driver.send(event).await);
-        }
+        self.0.driver.send(vec![self.local_event(kind)]).await;
     }
 
     /// Drops the event if the driver's inbox is full.
     pub(crate) fn try_send(&self, kind: EventKind) {
-        drop(self.0.driver.try_send(Event { slot: self.0.slot, kind, sender: None, _permit: None }));
+        self.0.driver.try_send(vec![self.local_event(kind)]);
+    }
+
+    fn local_event(&self, kind: EventKind) -> Event {
+        Event { slot: self.0.slot, kind, sender: None, _permit: None }
+    }
+
+    /// Adds the content of a peer's frame to the events that a connection is about to hand over.
+    pub(crate) fn deliver(
+        &self,
+        deliveries: &mut Batches<Event>,
+        sender: FrameSender,
+        kind: EventKind,
+        permit: Option<OwnedSemaphorePermit>,
+    ) {
+        deliveries
+            .push(&self.0.driver, Event { slot: self.0.slot, kind, sender: Some(sender), _permit: permit });
     }
 }
 
@@ -231,31 +233,14 @@ impl EventKind {
         if !matches!(self.frame_kind(), FrameKind::LeaderRequest | FrameKind::VoteRequest) {
             return None;
         }
+        let of_message = |m: &Message| SenderLog { term: m.term, last_term: m.log_term, last_index: m.index };
         match self {
-            EventKind::Raft(message) | EventKind::ReceiveSnapshot { message, .. } => {
-                Some(SenderLog { term: message.term, last_term: message.log_term, last_index: message.index })
-            }
+            EventKind::Raft(message) => Some(of_message(message)),
+            EventKind::ReceiveSnapshot { message, .. } => Some(of_message(message)),
             EventKind::Heartbeat { heartbeat, .. } => {
                 Some(SenderLog { term: heartbeat.term, last_term: 0, last_index: 0 })
             }
             _ => None,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_connection_fills_the_inbox_before_it_yields() {
-        let (events, mut inbox) = mpsc::channel(1000);
-        let route = Route::new(events, 0);
-        let sender = FrameSender { member: 2, stamp: Stamp::default() };
-        let driver = tokio::spawn(async move { inbox.recv_many(&mut Vec::new(), 2000).await });
-        for _ in 0..2000 {
-            route.deliver(sender, EventKind::PlaceLeader, None).await;
-        }
-        assert_eq!(driver.await.unwrap(), 1000);
     }
 }

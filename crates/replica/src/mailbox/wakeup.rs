@@ -1,7 +1,6 @@
 //! Tells a driver which of its groups have work.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
 
 use parking_lot::Mutex;
@@ -10,8 +9,15 @@ use tokio::sync::Notify;
 /// The groups of a driver that have been woken, by their index (slot) in the driver's table.
 #[derive(Debug, Default)]
 pub(crate) struct Wakeups {
-    woken: Mutex<Vec<usize>>,
+    woken: Mutex<Woken>,
     notify: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Woken {
+    slots: Vec<usize>,
+    /// By slot, whether it is in `slots`.
+    is_woken: Vec<bool>,
 }
 
 impl Wakeups {
@@ -20,9 +26,15 @@ impl Wakeups {
         self.notify.notified().await;
     }
 
-    /// Moves the slots of the woken groups to `slots`.
+    /// Adds the slots of the woken groups to `slots`. Any later wakeup causes another turn.
     pub(crate) fn take(&self, slots: &mut Vec<usize>) {
-        slots.append(&mut self.woken.lock());
+        let woken = &mut *self.woken.lock();
+        for slot in &woken.slots {
+            if let Some(is_woken) = woken.is_woken.get_mut(*slot) {
+                *is_woken = false;
+            }
+        }
+        slots.append(&mut woken.slots);
     }
 }
 
@@ -30,13 +42,14 @@ impl Wakeups {
 #[derive(Debug)]
 pub(crate) struct Wakeup {
     slot: usize,
-    is_pending: AtomicBool,
     wakeups: Arc<Wakeups>,
 }
 
 impl Wakeup {
     pub(crate) fn new(slot: usize, wakeups: &Arc<Wakeups>) -> Arc<Wakeup> {
-        Arc::new(Wakeup { slot, is_pending: AtomicBool::new(false), wakeups: Arc::clone(wakeups) })
+        let is_woken = &mut wakeups.woken.lock().is_woken;
+        is_woken.resize(is_woken.len().max(slot + 1), false);
+        Arc::new(Wakeup { slot, wakeups: Arc::clone(wakeups) })
     }
 
     /// The group's index in the driver's table.
@@ -45,30 +58,17 @@ impl Wakeup {
     }
 
     pub(crate) fn wake_driver(&self) {
-        if self.enqueue() {
+        let mut woken = self.wakeups.woken.lock();
+        if woken.is_woken.get_mut(self.slot).is_none_or(|is_woken| std::mem::replace(is_woken, true)) {
+            return;
+        }
+        woken.slots.push(self.slot);
+        let is_first = woken.slots.len() == 1;
+        drop(woken);
+        // A sync wakes all groups of its batch, and the driver takes them together.
+        if is_first {
             self.wakeups.notify.notify_one();
         }
-    }
-
-    /// For the driver itself, when it is about to take a turn. A notification would cause a second,
-    /// empty one.
-    pub(crate) fn join_next_turn(&self) {
-        self.enqueue();
-    }
-
-    /// Returns false if the group has been woken already.
-    fn enqueue(&self) -> bool {
-        let is_new = !self.is_pending.swap(true, Ordering::AcqRel);
-        if is_new {
-            self.wakeups.woken.lock().push(self.slot);
-        }
-        is_new
-    }
-
-    /// Called by the driver before it serves the group. Any later wakeup causes another turn.
-    pub(crate) fn clear(&self) {
-        // A swap also shows the driver the work of a waker that has found the group woken already.
-        self.is_pending.swap(false, Ordering::AcqRel);
     }
 
     pub(crate) fn waker(self: &Arc<Self>) -> Waker {

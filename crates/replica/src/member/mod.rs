@@ -98,6 +98,7 @@ pub(crate) struct Member {
     node: Node,
     network: Arc<Network>,
     mailbox: Arc<Mailbox>,
+    slot: usize,
     route: Route,
     outbox: Outbox,
     metadata: Metadata,
@@ -161,6 +162,7 @@ impl Member {
             identity_timers: IdentityTimers::default(),
             record_generation: 0,
             retention: Retention::new(stored, snapshot, context.log_usage.add_group()),
+            slot: mailbox.wakeup().slot(),
             leaders_trim: 0,
             stake: Stake::new(Arc::clone(&context.balancer)),
             questions: MembershipQuestions::default(),
@@ -200,6 +202,11 @@ impl Member {
 
     pub(crate) fn mailbox(&self) -> &Arc<Mailbox> {
         &self.mailbox
+    }
+
+    /// The member's index in its driver's table.
+    pub(crate) fn slot(&self) -> usize {
+        self.slot
     }
 
     pub(crate) fn unapplied_entries(&self) -> u64 {
@@ -407,7 +414,6 @@ impl Member {
             self.update_membership();
         }
         self.gauges.tick(&self.node, &self.mailbox, load.lag, now);
-        self.mailbox.wakeup().join_next_turn();
     }
 
     fn compare_digests(&mut self) {
@@ -432,7 +438,6 @@ impl Member {
     }
 
     pub(crate) fn handle(&mut self, event: EventKind, sender: Option<FrameSender>) {
-        self.mailbox.wakeup().join_next_turn();
         if let Some(sender) = sender {
             self.backoff.record_answer(sender.member);
             if !self.pause.is_running() || !self.admit(sender, &event) {
@@ -445,7 +450,7 @@ impl Member {
                 self.tell_identity(IdentityEvent::Rival { leader });
             }
             EventKind::Founder(call) => self.serve_founder(call),
-            EventKind::Raft(message) => self.step(*message),
+            EventKind::Raft(message) => self.step(message),
             EventKind::Heartbeat { from, epoch, heartbeat } => self.receive_heartbeat(from, epoch, heartbeat),
             EventKind::Repair(message) => {
                 let stepped = self.node.step_repair(message);

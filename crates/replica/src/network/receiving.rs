@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::raft::raft::eraftpb::MessageType;
-use tokio::io::{AsyncRead, AsyncWrite, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
@@ -15,11 +15,12 @@ use super::handshake::{self, Caller, Incoming};
 use super::network::Network;
 use super::{address_lookup, group_lookup, init_exchange, snapshots};
 use crate::context::invitations::Invitation;
-use crate::mailbox::route::EventKind;
+use crate::mailbox::inbox::Batches;
+use crate::mailbox::route::{Event, EventKind};
 use crate::network::transport::Connection;
 use crate::reason::TroubleReason;
 use crate::util::random::random_id;
-use crate::wire::frame::{Body, Frame, KEEPALIVE, read_buffered_frame, write_frame};
+use crate::wire::frame::{Body, Frame, KEEPALIVE, MAX_FRAME, first_frame, read_frame, write_frame};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::Purpose;
 use crate::wire::stamp::{FrameSender, Stamp};
@@ -131,26 +132,47 @@ async fn read(
 ) -> io::Result<()> {
     let connection = random_id();
     let mut bytes = Vec::new();
+    let mut deliveries = Batches::default();
     let mut next_lookup = Instant::now() + KEEPALIVE;
     loop {
-        if !bytes.is_empty() {
-            let delivered = match Frame::decode(&bytes)? {
-                Frame { body: Body::Heartbeats { number, heartbeats }, .. } => {
-                    deliver_heartbeats(network, &mut caller, (connection, number), heartbeats).await
-                }
-                frame if is_for_host(&frame.body) => {
-                    if caller.unconfirmed_address.is_none() {
-                        deliver_to_host(network, caller.id, frame);
-                    }
-                    Ok(())
-                }
-                frame => deliver(network, &mut caller, frame).await,
-            };
-            if let Err(why) = delivered {
-                network.context().troubles.record_from(address, why.reason(), why);
+        let frame = match first_frame(from.buffer()) {
+            // A frame that is in the buffer needs neither a copy nor a timer.
+            Some(body) => {
+                let frame = decode(body)?;
+                let length = size_of::<u32>() + body.len();
+                from.consume(length);
+                frame
             }
+            None => {
+                deliveries.flush().await;
+                read_frame(&mut from, MAX_FRAME, &mut bytes, CALLER_DEAD_AFTER).await?;
+                decode(&bytes)?
+            }
+        };
+        let delivered = match frame {
+            None => Ok(()),
+            Some(Frame { body: Body::Heartbeats { number, heartbeats }, .. }) => {
+                deliver_heartbeats(network, &mut caller, &mut deliveries, (connection, number), heartbeats)
+                    .await
+            }
+            Some(frame) if is_for_host(&frame.body) => {
+                // A group's frames must not fall behind a later question about that group.
+                deliveries.flush().await;
+                if caller.unconfirmed_address.is_none() {
+                    deliver_to_host(network, caller.id, frame);
+                }
+                Ok(())
+            }
+            Some(frame) => deliver(network, &mut caller, &mut deliveries, frame).await,
+        };
+        if let Err(why) = delivered {
+            network.context().troubles.record_from(address, why.reason(), why);
+        }
+        if deliveries.is_full() {
+            deliveries.flush().await;
         }
         if caller.unconfirmed_address.is_some() {
+            // Such a caller's frames reach no driver, so `deliveries` is empty.
             if network.peer(caller.id).is_some() {
                 // The caller has been listed since its handshake. It calls again, as a member.
                 return Ok(());
@@ -160,8 +182,12 @@ async fn read(
                 next_lookup = Instant::now() + KEEPALIVE;
             }
         }
-        read_buffered_frame(&mut from, &mut bytes, CALLER_DEAD_AFTER).await?;
     }
+}
+
+/// `None` for a keepalive.
+fn decode(body: &[u8]) -> io::Result<Option<Frame>> {
+    if body.is_empty() { Ok(None) } else { Frame::decode(body).map(Some) }
 }
 
 fn is_for_host(body: &Body) -> bool {
@@ -192,6 +218,7 @@ fn deliver_to_host(network: &Arc<Network>, sender: u64, frame: Frame) {
 async fn deliver_heartbeats(
     network: &Arc<Network>,
     caller: &mut Caller,
+    deliveries: &mut Batches<Event>,
     (connection, number): (u64, u64),
     heartbeats: Vec<Heartbeat>,
 ) -> Result<(), Refusal> {
@@ -203,7 +230,15 @@ async fn deliver_heartbeats(
         match screen(network, caller, heartbeat.group, heartbeat.stamp) {
             Ok(Some(route)) => {
                 let sender = FrameSender { member: caller.id, stamp: heartbeat.stamp };
-                route.deliver(sender, EventKind::Heartbeat { from: caller.id, epoch, heartbeat }, None).await;
+                route.deliver(
+                    deliveries,
+                    sender,
+                    EventKind::Heartbeat { from: caller.id, epoch, heartbeat },
+                    None,
+                );
+                if deliveries.is_full() {
+                    deliveries.flush().await;
+                }
             }
             Ok(None) if heartbeat.kind.is_from_leader() => {
                 let Heartbeat { group, stamp, .. } = heartbeat;
@@ -244,8 +279,14 @@ fn invite(network: &Network, caller: &Caller, invitation: Invitation) {
     }
 }
 
-/// Passes a frame to its group's driver. Waits if the drivers are behind, which slows the sender.
-async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), Refusal> {
+/// Adds a frame to the deliveries for its group's driver. Waits if the drivers are behind, which
+/// slows the sender.
+async fn deliver(
+    network: &Arc<Network>,
+    caller: &mut Caller,
+    deliveries: &mut Batches<Event>,
+    frame: Frame,
+) -> Result<(), Refusal> {
     network.check_membership_answer(&frame);
     let Some(route) = screen(network, caller, frame.group, frame.stamp)? else {
         let Body::Raft(message) = &frame.body else { return Ok(()) };
@@ -259,7 +300,7 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
     let weight = frame.weight();
     let Frame { group, stamp, body } = frame;
     let kind = match body {
-        Body::Raft(message) if message.from == from => EventKind::Raft(Box::new(message)),
+        Body::Raft(message) if message.from == from => EventKind::Raft(message),
         Body::Repair(message) if message.sender() == from => EventKind::Repair(message),
         Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } => return Ok(()),
         Body::Heartbeats { .. } | Body::HostReport(_) | Body::AddressLookup(_) => return Ok(()),
@@ -289,9 +330,13 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
     if weight > SMALL {
         let limit = network.context().settings.limits.inbound_bytes;
         let bytes = u32::try_from(weight).map_or(limit, |weight| weight.min(limit));
-        permit = network.inbound_bytes().acquire_many_owned(bytes).await.ok();
+        permit = network.inbound_bytes().try_acquire_many_owned(bytes).ok();
+        if permit.is_none() {
+            // The collected events hold bytes that only their driver can release.
+            deliveries.flush().await;
+            permit = network.inbound_bytes().acquire_many_owned(bytes).await.ok();
+        }
     }
-    // If the driver has stopped, the event is dropped, like a message lost on the network.
-    route.deliver(FrameSender { member: from, stamp }, kind, permit).await;
+    route.deliver(deliveries, FrameSender { member: from, stamp }, kind, permit);
     Ok(())
 }

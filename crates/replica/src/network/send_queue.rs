@@ -9,9 +9,8 @@ use parking_lot::Mutex;
 use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::Notify;
 
-use crate::wire::cursor::Cursor;
 use crate::wire::dedup::CommandHeader;
-use crate::wire::frame::{Body, CHUNK, Frame};
+use crate::wire::frame::{Body, CHUNK, Frame, first_frame};
 
 /// The capacity of a queue, which is also limited in bytes.
 const MAX_FRAMES: usize = 8192;
@@ -147,10 +146,11 @@ impl TakenChunk<'_> {
     }
 
     pub(super) fn frames(&self) -> impl Iterator<Item = Frame> {
-        let mut from = Cursor::new(&self.chunk.bytes);
+        let mut rest = self.bytes();
         std::iter::from_fn(move || {
-            let length = from.u32()?;
-            Frame::decode(from.bytes(length.into())?).ok()
+            let body = first_frame(rest)?;
+            rest = rest.get(size_of::<u32>() + body.len()..)?;
+            Frame::decode(body).ok()
         })
     }
 }
@@ -168,5 +168,79 @@ impl Drop for TakenChunk<'_> {
             bytes.clear();
             std::mem::swap(&mut state.spare, bytes);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::envelope::Payload;
+    use crate::wire::frame::MAX_FRAME;
+    use crate::wire::stamp::Stamp;
+
+    fn trimmed(group: u64) -> Frame {
+        Frame { group, stamp: Stamp::default(), body: Body::Trimmed { index: 5 } }
+    }
+
+    fn command(number: u64, length: usize) -> Frame {
+        let header = CommandHeader { session: 9, opened: 0, number, below: 1 };
+        let entry = Payload::Command { header, required_version: 0, command: &vec![7; length] }.encode();
+        Frame { group: 1, stamp: Stamp::default(), body: Body::Command(entry) }
+    }
+
+    fn take_all(queue: &SendQueue) -> Vec<Frame> {
+        std::iter::from_fn(|| queue.take()).flat_map(|chunk| chunk.frames().collect::<Vec<_>>()).collect()
+    }
+
+    #[test]
+    fn the_frames_of_a_turn_share_one_chunk_and_one_wakeup() {
+        let queue = SendQueue::new(u64::MAX);
+        let mut waiting = std::pin::pin!(queue.wait());
+        let task = &mut std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(waiting.as_mut().poll(task).is_pending());
+        for group in 1..=256 {
+            assert!(queue.push(&trimmed(group)));
+        }
+        assert!(waiting.as_mut().poll(task).is_pending());
+        queue.flush();
+        assert!(waiting.as_mut().poll(task).is_ready());
+        let frames: Vec<_> = queue.take().unwrap().frames().collect();
+        assert_eq!(frames, (1..=256).map(trimmed).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_chunk_counts_against_the_limits_until_it_is_written() {
+        let queue = SendQueue::new(100 << 10);
+        assert!(queue.push(&command(1, 200 << 10)), "an empty queue takes any frame");
+        let in_flight = queue.take();
+        assert!(!queue.push(&trimmed(1)));
+        drop(in_flight);
+        assert!(queue.push(&trimmed(1)));
+
+        let queue = SendQueue::new(u64::MAX);
+        assert_eq!((0..10_000).filter(|group| queue.push(&trimmed(*group))).count(), MAX_FRAMES);
+        assert_eq!(take_all(&queue).len(), MAX_FRAMES);
+        assert!(queue.push(&trimmed(1)));
+    }
+
+    #[test]
+    fn a_large_frame_is_queued_again_only_once_its_copy_is_written() {
+        let queue = SendQueue::new(u64::MAX);
+        assert!(queue.push(&command(1, LARGE)));
+        let in_flight = queue.take();
+        assert!(queue.push(&command(1, LARGE)) && queue.push(&command(2, LARGE)));
+        assert_eq!(take_all(&queue), [command(2, LARGE)]);
+        drop(in_flight);
+        assert!(queue.push(&command(1, LARGE)));
+        assert_eq!(take_all(&queue), [command(1, LARGE)]);
+    }
+
+    #[test]
+    fn an_oversized_frame_leaves_no_bytes_between_its_neighbours() {
+        let queue = SendQueue::new(u64::MAX);
+        assert!(queue.push(&trimmed(1)));
+        assert!(!queue.push(&command(1, MAX_FRAME as usize)));
+        assert!(queue.push(&trimmed(2)));
+        assert_eq!(take_all(&queue), [trimmed(1), trimmed(2)]);
     }
 }

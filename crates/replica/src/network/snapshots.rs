@@ -13,6 +13,7 @@ use super::cluster_id_check::screen;
 use super::error::{CallerError, TransferError};
 use super::handshake::{Caller, connect};
 use super::network::Network;
+use crate::mailbox::inbox::Batches;
 use crate::mailbox::route::{EventKind, Route, Seat};
 use crate::network::transport::Connection;
 use crate::util::hooks::{self, Moment};
@@ -163,13 +164,10 @@ async fn store(
     read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
     check_snapshot(&chunk, context.settings.application_version)?;
     let (reply, receiving) = oneshot::channel();
-    route
-        .deliver(
-            FrameSender { member: caller.id, stamp: frame.stamp },
-            EventKind::ReceiveSnapshot { message, reply },
-            None,
-        )
-        .await;
+    let sender = FrameSender { member: caller.id, stamp: frame.stamp };
+    let mut deliveries = Batches::default();
+    route.deliver(&mut deliveries, sender, EventKind::ReceiveSnapshot { message, reply }, None);
+    deliveries.flush().await;
     let mut receiving = receiving.await.map_err(|_| TransferError::Stopped)??;
     hooks::reach(frame.group, Moment::SnapshotBegins);
     let has_end_frame = remaining == SnapshotData::UNKNOWN_LENGTH;

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use seawall::raft::RepairMessage;
 use seawall::raft::raft::eraftpb::Message;
-use tokio::io::{
-    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
-};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::sleep;
 
 use crate::wire::address_lookup::AddressLookup;
@@ -177,20 +175,11 @@ pub(crate) async fn read_frame(
     Ok(())
 }
 
-/// Like [`read_frame`], but needs no timer for a frame that is in the buffer already.
-pub(crate) async fn read_buffered_frame(
-    from: &mut BufReader<impl AsyncRead + Unpin>,
-    body: &mut Vec<u8>,
-    stall: Duration,
-) -> io::Result<()> {
-    let buffered = &mut Cursor::new(from.buffer());
-    let Some(frame) = buffered.u32().and_then(|length| buffered.bytes(length.into())) else {
-        return read_frame(from, MAX_FRAME, body, stall).await;
-    };
-    body.clear();
-    body.extend_from_slice(frame);
-    from.consume(4 + body.len());
-    Ok(())
+/// The first frame in these bytes, without its length prefix, if it is complete.
+pub(crate) fn first_frame(bytes: &[u8]) -> Option<&[u8]> {
+    let from = &mut Cursor::new(bytes);
+    let length = from.u32()?;
+    from.bytes(length.into())
 }
 
 impl Frame {

@@ -1,0 +1,132 @@
+//! A driver's inbox: a channel that carries batches of events, and is limited by their number.
+//!
+//! A connection hands over the frames of one read together, so the cost of crossing to the driver's
+//! task does not grow with the groups.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+/// The capacity of an inbox, in events. Senders wait when it is full.
+const CAPACITY: u32 = 4096;
+
+/// The most events that a connection collects before it hands them over.
+const MAX_BATCH: usize = 128;
+
+pub(crate) type Inbox<T> = mpsc::UnboundedReceiver<Batch<T>>;
+
+pub(crate) struct Batch<T> {
+    pub(crate) events: Vec<T>,
+    _space: OwnedSemaphorePermit,
+}
+
+pub(crate) struct InboxSender<T> {
+    batches: mpsc::UnboundedSender<Batch<T>>,
+    space: Arc<Semaphore>,
+}
+
+pub(crate) fn inbox<T>() -> (InboxSender<T>, Inbox<T>) {
+    let (batches, inbox) = mpsc::unbounded_channel();
+    (InboxSender { batches, space: Arc::new(Semaphore::new(CAPACITY as usize)) }, inbox)
+}
+
+impl<T> Clone for InboxSender<T> {
+    fn clone(&self) -> Self {
+        InboxSender { batches: self.batches.clone(), space: Arc::clone(&self.space) }
+    }
+}
+
+fn space_for<T>(events: &[T]) -> u32 {
+    u32::try_from(events.len()).unwrap_or(CAPACITY).min(CAPACITY)
+}
+
+impl<T> InboxSender<T> {
+    /// Waits for space. The events are dropped if the driver has stopped.
+    pub(crate) async fn send(&self, events: Vec<T>) {
+        if let Ok(space) = Arc::clone(&self.space).acquire_many_owned(space_for(&events)).await {
+            drop(self.batches.send(Batch { events, _space: space }));
+        }
+    }
+
+    /// Drops the events if the inbox is full.
+    pub(crate) fn try_send(&self, events: Vec<T>) {
+        if let Ok(space) = Arc::clone(&self.space).try_acquire_many_owned(space_for(&events)) {
+            drop(self.batches.send(Batch { events, _space: space }));
+        }
+    }
+}
+
+/// The events that a connection has collected for each driver.
+pub(crate) struct Batches<T> {
+    by_driver: Vec<(InboxSender<T>, Vec<T>)>,
+    count: usize,
+}
+
+impl<T> Default for Batches<T> {
+    fn default() -> Self {
+        Batches { by_driver: Vec::new(), count: 0 }
+    }
+}
+
+impl<T> Batches<T> {
+    pub(super) fn push(&mut self, driver: &InboxSender<T>, event: T) {
+        self.count += 1;
+        match self.by_driver.iter_mut().find(|(known, _)| known.batches.same_channel(&driver.batches)) {
+            Some((_, events)) => events.push(event),
+            None => self.by_driver.push((driver.clone(), vec![event])),
+        }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.count >= MAX_BATCH
+    }
+
+    /// Hands the events over. Waits if a driver is behind, which slows the peer down.
+    pub(crate) async fn flush(&mut self) {
+        self.count = 0;
+        for (driver, events) in &mut self.by_driver {
+            if !events.is_empty() {
+                // The next read is likely to bring as many.
+                let next = Vec::with_capacity(events.len());
+                driver.send(std::mem::replace(events, next)).await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn each_driver_gets_its_events_of_a_read_in_one_batch() {
+        let mut drivers = [inbox(), inbox()];
+        let mut batches = Batches::default();
+        for event in 0..6 {
+            batches.push(&drivers[event % 2].0, event);
+        }
+        batches.flush().await;
+        batches.flush().await;
+        assert_eq!(drivers[0].1.try_recv().unwrap().events, [0, 2, 4]);
+        assert_eq!(drivers[1].1.try_recv().unwrap().events, [1, 3, 5]);
+        assert!(drivers.iter().all(|(_, inbox)| inbox.is_empty()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_inbox_blocks_its_senders_until_the_driver_proceeds_or_stops() {
+        let (sender, mut inbox) = inbox();
+        let soon = Duration::from_secs(1);
+        sender.send(vec![0; CAPACITY as usize]).await;
+        sender.try_send(vec![1]);
+        assert!(timeout(soon, sender.send(vec![2])).await.is_err());
+        drop(inbox.try_recv());
+        assert!(inbox.is_empty());
+        timeout(soon, sender.send(vec![3; CAPACITY as usize])).await.unwrap();
+        drop(inbox);
+        timeout(soon, sender.send(vec![4])).await.unwrap();
+    }
+}
