@@ -4,9 +4,12 @@ use seawall::raft::raft::eraftpb::{Message, MessageType};
 use seawall::raft::{Membership, Node};
 
 use super::Member;
+use super::identity_timers::IdentityTimers;
 use crate::context::Context;
 use crate::error::Error;
-use crate::identity::{Action, Boot, ForcedMembers, Identity, IdentityEvent, RaftFacts, last_of_majority};
+use crate::identity::{
+    Action, Boot, ForcedMembers, FrameKind, Identity, IdentityEvent, RaftFacts, last_of_majority,
+};
 use crate::mailbox::route::EventKind;
 use crate::reason::FailureReason;
 use crate::util::fork::{fork_of, fork_term};
@@ -14,6 +17,18 @@ use crate::util::random::random_id;
 use crate::wire::frame::Body;
 use crate::wire::registration::Registration;
 use crate::wire::stamp::FrameSender;
+
+/// The parts that a real host has around an [`Identity`].
+#[derive(Default)]
+pub(super) struct IdentityHost {
+    /// Empty between two events.
+    pub(super) actions: Vec<Action>,
+    timers: IdentityTimers,
+    /// The generation of the file that has the identity's record.
+    record_generation: u64,
+    /// The tick of the last event, if that was `LeaderHeard`.
+    leader_heard_at: Option<u64>,
+}
 
 pub(super) fn start_identity(context: &Context, node: &Node, actions: &mut Vec<Action>) -> Identity {
     let forced = node.storage().recovered().forced_conf.map(|forced| ForcedMembers {
@@ -56,27 +71,62 @@ impl Member {
     /// Returns whether the event is a frame that is to be handled.
     pub(super) fn tell_identity(&mut self, event: IdentityEvent<'_>) -> bool {
         let facts = self.raft_facts();
-        self.identity.step(event, facts, &mut self.identity_actions);
+        self.identity_host.leader_heard_at = None;
+        self.identity.step(event, facts, &mut self.identity_host.actions);
         self.carry_out_actions()
     }
 
     /// Checks the stamp of a peer's frame. Returns whether its content is to be handled.
+    ///
+    /// Nearly all frames are between registered replicas, and need only a comparison of the stamp.
     pub(super) fn admit(&mut self, sender: FrameSender, event: &EventKind) -> bool {
         self.check_rollback();
+        let kind = event.frame_kind();
+        let frame = || IdentityEvent::Frame { sender, kind, log: event.sender_log() };
+        if matches!(kind, FrameKind::LeaderRequest | FrameKind::Response)
+            && self.identity.is_steady()
+            && self.outbox.is_between_registered(sender)
+        {
+            debug_assert_eq!(self.actions_without_change(frame()), [Action::Deliver]);
+            return true;
+        }
         self.check_record_sync();
-        self.tell_identity(IdentityEvent::Frame { sender, kind: event.frame_kind(), log: event.sender_log() })
+        self.tell_identity(frame())
+    }
+
+    /// Records that Raft has accepted a message of a leader. That only restarts timers, so once in
+    /// each tick is enough.
+    pub(super) fn hear_leader(&mut self) {
+        if self.identity_host.leader_heard_at == Some(self.now) {
+            let is_running = |action: &Action| matches!(action, Action::Start(timer) if self.identity_host.timers.has_just_started(*timer));
+            debug_assert!(self.actions_without_change(IdentityEvent::LeaderHeard).iter().all(is_running));
+            return;
+        }
+        self.tell_identity(IdentityEvent::LeaderHeard);
+        self.identity_host.leader_heard_at = Some(self.now);
+    }
+
+    /// The actions for an event that was left out. Asserts that it would not have changed the
+    /// identity.
+    fn actions_without_change(&self, event: IdentityEvent<'_>) -> Vec<Action> {
+        let mut identity = self.identity.clone();
+        let mut actions = Vec::new();
+        identity.step(event, self.raft_facts(), &mut actions);
+        debug_assert_eq!(identity, self.identity, "{event:?} was left out");
+        actions
     }
 
     fn check_record_sync(&mut self) {
-        if !self.identity.is_record_synced() && self.context().incarnations.has_synced(self.record_generation)
+        if !self.identity.is_record_synced()
+            && self.context().incarnations.has_synced(self.identity_host.record_generation)
         {
             self.tell_identity(IdentityEvent::RecordSynced);
         }
     }
 
     pub(super) fn expire_identity_timers(&mut self) {
-        self.identity_timers.set_now(self.now);
-        while let Some(timer) = self.identity_timers.take_expired() {
+        self.identity_host.timers.set_now(self.now);
+        while let Some(timer) = self.identity_host.timers.take_expired() {
             self.tell_identity(IdentityEvent::Timeout(timer));
         }
     }
@@ -97,11 +147,11 @@ impl Member {
 impl Member {
     /// Returns whether the actions include `Deliver`.
     pub(super) fn carry_out_actions(&mut self) -> bool {
-        if self.identity_actions.is_empty() {
+        if self.identity_host.actions.is_empty() {
             return false;
         }
         // The buffer is reused, because most frames lead to an action.
-        let mut actions = std::mem::take(&mut self.identity_actions);
+        let mut actions = std::mem::take(&mut self.identity_host.actions);
         let mut is_delivered = false;
         for action in actions.drain(..) {
             match action {
@@ -109,7 +159,7 @@ impl Member {
                 action => self.carry_out(action),
             }
         }
-        self.identity_actions = actions;
+        self.identity_host.actions = actions;
         is_delivered
     }
 
@@ -119,11 +169,11 @@ impl Member {
         match action {
             Action::Deliver => {}
             Action::Store(record) => {
-                self.record_generation = self.context().incarnations.set_record(group, record);
+                self.identity_host.record_generation = self.context().incarnations.set_record(group, record);
                 self.context().sync_identity_soon();
             }
             Action::Publish => self.publish_identity(),
-            Action::Start(timer) => self.identity_timers.start(timer),
+            Action::Start(timer) => self.identity_host.timers.start(timer),
             Action::Answer { to, message } => self.outbox.answer(to, message),
             // Fails only for a peer that is being removed, or a node that has failed.
             Action::ResetPeer(peer) => drop(self.node.reset_peer(peer)),

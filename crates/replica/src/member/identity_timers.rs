@@ -29,6 +29,12 @@ impl IdentityTimers {
         }
     }
 
+    /// Whether [`IdentityTimers::start`] would change nothing.
+    pub(super) fn has_just_started(&self, timer: IdentityTimer) -> bool {
+        let tick = self.now + timer.ticks();
+        self.deadlines.iter().any(|deadline| deadline.timer == timer && deadline.tick == tick)
+    }
+
     pub(super) fn take_expired(&mut self) -> Option<IdentityTimer> {
         let position = self.deadlines.iter().position(|deadline| deadline.tick <= self.now)?;
         Some(self.deadlines.swap_remove(position).timer)

@@ -38,8 +38,7 @@ use self::founder::NodePause;
 use self::gauges::Gauges;
 use self::handover::Occasion;
 use self::heartbeat_backoff::HeartbeatBackoff;
-use self::identity_actions::start_identity;
-use self::identity_timers::IdentityTimers;
+use self::identity_actions::{IdentityHost, start_identity};
 use self::leadership::{LeaderChange, Leadership};
 use self::membership_questions::MembershipQuestions;
 use self::outbox::Outbox;
@@ -53,7 +52,7 @@ use crate::context::Context;
 use crate::context::telemetry::event;
 use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
 use crate::health::liveness::{ACTIVE_TICKS, Liveness};
-use crate::identity::{Action, Identity, IdentityEvent};
+use crate::identity::{Identity, IdentityEvent};
 use crate::leader::forwarded_commands::ForwardedCommand;
 use crate::leader::led_group::LedGroup;
 use crate::leader::{Leader, Rejection};
@@ -108,11 +107,7 @@ pub(crate) struct Member {
     now: u64,
 
     identity: Identity,
-    /// Empty between two events.
-    identity_actions: Vec<Action>,
-    identity_timers: IdentityTimers,
-    /// The generation of the file that has the identity's record.
-    record_generation: u64,
+    identity_host: IdentityHost,
     questions: MembershipQuestions,
     leadership: Leadership,
     candidacy: Candidacy,
@@ -150,17 +145,15 @@ impl Member {
         let Parts { network, mailbox, applier, route, applied, metadata, has_digest, stored } = parts;
         let context = network.context();
         let snapshot = node.storage().recovered().snapshot.map_or(0, |(index, _)| index);
-        let mut identity_actions = Vec::new();
-        let identity = start_identity(context, &node, &mut identity_actions);
+        let mut identity_host = IdentityHost::default();
+        let identity = start_identity(context, &node, &mut identity_host.actions);
         let mut member = Box::new(Member {
             gauges: Gauges::new(network.context().metrics.group(node.group())),
             is_rereading: node.status().applied < applied.index,
             first_members_index: node.conf_state_index(),
             outbox: Outbox::new(Arc::clone(&network), node.group(), identity.stamps()),
             identity,
-            identity_actions,
-            identity_timers: IdentityTimers::default(),
-            record_generation: 0,
+            identity_host,
             retention: Retention::new(stored, snapshot, context.log_usage.add_group()),
             slot: mailbox.wakeup().slot(),
             leaders_trim: 0,
@@ -313,6 +306,7 @@ impl Member {
         let peers = conf.voters.iter().chain(&conf.learners).copied().filter(|id| *id != self.node.id());
         self.peers.set(peers.collect(), &self.network);
         self.liveness.set_peers(self.peers.ids());
+        self.outbox.set_peers(self.peers.ids());
         self.quiescence.reset(&self.outbox);
         self.tell_identity(IdentityEvent::Members { voters: &conf.voters, learners: &conf.learners });
     }
@@ -565,7 +559,7 @@ impl Member {
             self.outbox.record_response(&message);
         }
         if kind == MessageType::MsgAppend {
-            self.tell_identity(IdentityEvent::Append { commit: message.commit });
+            self.identity.note_append(message.commit);
         }
         if kind == MessageType::MsgAppend && !message.entries.is_empty() {
             if term >= self.leadership.term() {
@@ -583,7 +577,7 @@ impl Member {
             matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot);
         if stepped.is_ok() && is_from_leader {
             self.leadership.heard_leader(term);
-            self.tell_identity(IdentityEvent::LeaderHeard);
+            self.hear_leader();
         }
         self.check(stepped);
         self.check_leader();

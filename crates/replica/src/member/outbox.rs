@@ -12,13 +12,13 @@
 //! Raft repeats an unanswered probe at every heartbeat. On a slow link the copies would queue up
 //! for minutes, so only the first has its entries.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 
 use crate::identity::Stamps;
 use crate::network::Network;
+use crate::util::fork::EntryId;
 use crate::util::hooks::{self, Moment};
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
@@ -29,45 +29,114 @@ pub(crate) struct Outbox {
     network: Arc<Network>,
     group: u64,
     stamps: Stamps,
-    /// At most one for each follower.
-    notices: Vec<Message>,
-    /// By follower, the index of its last forwarded command, until it is told that this is
-    /// committed.
-    awaited: BTreeMap<u64, u64>,
-    /// The followers that have acknowledged an append since their last heartbeat was due.
-    acknowledged: Vec<u64>,
-    /// At most one for each follower: its last append with entries, until it answers.
-    unanswered: Vec<SentAppend>,
+    /// One for each peer.
+    links: Vec<Link>,
+}
+
+/// The state of the messages to one peer. It is in one place because every command touches all of
+/// it, and a host with many groups finds none of it in the CPU cache.
+struct Link {
+    peer: u64,
+    stamp: Stamp,
+    /// The stamp of the peer's frames, if the registry names both replicas.
+    expected: Option<Stamp>,
+    notice: Option<Notice>,
+    /// The index of the follower's last forwarded command, until it is told that this is committed.
+    awaited: Option<u64>,
+    /// Whether the follower has acknowledged an append since its last heartbeat was due.
+    has_acknowledged: bool,
+    /// The last append with entries, until the follower answers.
+    unanswered: Option<SentAppend>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct SentAppend {
-    to: u64,
     term: u64,
     previous_index: u64,
 }
 
+/// An append without entries, in a fraction of the memory of a [`Message`].
+#[derive(Clone, Copy)]
+struct Notice {
+    from: u64,
+    term: u64,
+    previous: EntryId,
+    commit: u64,
+}
+
+impl Notice {
+    fn of(append: &Message) -> Notice {
+        let previous = EntryId { term: append.log_term, index: append.index };
+        let notice = Notice { from: append.from, term: append.term, previous, commit: append.commit };
+        debug_assert_eq!(notice.to_message(append.to), *append);
+        notice
+    }
+
+    fn to_message(self, to: u64) -> Message {
+        let mut append = Message::default();
+        append.set_msg_type(MessageType::MsgAppend);
+        append.from = self.from;
+        append.to = to;
+        append.term = self.term;
+        append.log_term = self.previous.term;
+        append.index = self.previous.index;
+        append.commit = self.commit;
+        append
+    }
+}
+
 impl Outbox {
     pub(crate) fn new(network: Arc<Network>, group: u64, stamps: Stamps) -> Outbox {
-        Outbox {
-            network,
-            group,
-            stamps,
-            notices: Vec::new(),
-            awaited: BTreeMap::new(),
-            acknowledged: Vec::new(),
-            unanswered: Vec::new(),
+        Outbox { network, group, stamps, links: Vec::new() }
+    }
+
+    pub(crate) fn set_peers(&mut self, peers: &[u64]) {
+        self.send_notices();
+        self.links.retain(|link| peers.contains(&link.peer));
+        for &peer in peers {
+            if self.link(peer).is_none() {
+                self.links.reserve_exact(1);
+                self.links.push(Link {
+                    peer,
+                    stamp: self.stamps.for_member(peer),
+                    expected: self.stamps.expected_from(peer),
+                    notice: None,
+                    awaited: None,
+                    has_acknowledged: false,
+                    unanswered: None,
+                });
+            }
         }
+    }
+
+    fn link(&self, peer: u64) -> Option<&Link> {
+        self.links.iter().find(|link| link.peer == peer)
+    }
+
+    fn link_mut(&mut self, peer: u64) -> Option<&mut Link> {
+        self.links.iter_mut().find(|link| link.peer == peer)
     }
 
     pub(crate) fn set_stamps(&mut self, stamps: Stamps) {
         // A held notice was made for the replica that was registered then.
         self.send_notices();
+        for link in &mut self.links {
+            link.stamp = stamps.for_member(link.peer);
+            link.expected = stamps.expected_from(link.peer);
+        }
         self.stamps = stamps;
     }
 
+    /// Whether a frame is from a peer's registered replica to this one, which is registered too.
+    pub(crate) fn is_between_registered(&self, sender: FrameSender) -> bool {
+        self.link(sender.member).is_some_and(|link| link.expected == Some(sender.stamp))
+    }
+
     pub(crate) fn stamp_for(&self, member: u64) -> Stamp {
-        self.stamps.for_member(member)
+        match self.link(member) {
+            Some(link) => link.stamp,
+            None => self.stamps.for_member(member),
+        }
     }
 
     /// Answers the replica that has sent a frame, even if it is not registered.
@@ -95,20 +164,21 @@ impl Outbox {
 
     /// Records that a follower has forwarded the command at `index`, or an earlier one.
     pub(crate) fn set_awaited(&mut self, follower: u64, index: u64) {
-        self.awaited.insert(follower, index);
+        if let Some(link) = self.link_mut(follower) {
+            link.awaited = Some(index);
+        }
     }
 
     /// Whether a follower has acknowledged an append since its last heartbeat was due.
     pub(crate) fn has_acknowledged(&self, follower: u64) -> bool {
-        self.acknowledged.contains(&follower)
+        self.link(follower).is_some_and(|link| link.has_acknowledged)
     }
 
     /// Takes a follower's answer to an append.
     pub(crate) fn record_response(&mut self, response: &Message) {
-        let follower = response.from;
-        self.unanswered.retain(|sent| sent.to != follower);
-        if !response.reject && !self.has_acknowledged(follower) {
-            self.acknowledged.push(follower);
+        if let Some(link) = self.link_mut(response.from) {
+            link.unanswered = None;
+            link.has_acknowledged |= !response.reject;
         }
     }
 
@@ -128,7 +198,8 @@ impl Outbox {
         match HeartbeatKind::of(&message) {
             Some(HeartbeatKind::Request) => {
                 let kind = kind_of_request();
-                let has_heard = self.acknowledged.extract_if(.., |follower| *follower == to).count() > 0;
+                let has_heard =
+                    self.link_mut(to).is_some_and(|link| std::mem::take(&mut link.has_acknowledged));
                 if !(has_heard && kind == HeartbeatKind::Request) {
                     self.send_heartbeat(to, kind, term, commit);
                 }
@@ -142,49 +213,35 @@ impl Outbox {
         true
     }
 
-    fn strip_if_repeated(&mut self, append: &mut Message) {
-        let sent = SentAppend { to: append.to, term: append.term, previous_index: append.index };
-        match self.unanswered.iter_mut().find(|earlier| earlier.to == sent.to) {
-            Some(earlier) if *earlier == sent => append.entries.clear(),
-            Some(earlier) => *earlier = sent,
-            None => self.unanswered.push(sent),
-        }
-    }
-
     fn send_append(&mut self, mut append: Message, may_delay: bool) -> bool {
         let to = append.to;
-        let awaited = self.awaited.get(&append.to).copied();
-        self.notices.retain(|notice| notice.to != to);
-        if awaited.is_some_and(|index| index <= append.commit) {
-            self.awaited.remove(&to);
-        }
-        if may_delay && append.entries.is_empty() && awaited.is_none() {
-            self.notices.push(append);
-            return true;
-        }
-        if !append.entries.is_empty() {
-            self.strip_if_repeated(&mut append);
+        if let Some(link) = self.link_mut(to) {
+            let is_awaited = link.awaited.is_some();
+            link.awaited.take_if(|index| *index <= append.commit);
+            link.notice = None;
+            if append.entries.is_empty() && may_delay && !is_awaited {
+                link.notice = Some(Notice::of(&append));
+                return true;
+            }
+            let sent = SentAppend { term: append.term, previous_index: append.index };
+            if !append.entries.is_empty() && link.unanswered.replace(sent) == Some(sent) {
+                append.entries.clear();
+            }
         }
         self.send(to, Body::Raft(append))
     }
 
-    pub(crate) fn shrink_to_fit(&mut self) {
-        self.notices.shrink_to_fit();
-        self.unanswered.shrink_to_fit();
-        if self.awaited.is_empty() {
-            // An empty map keeps its last node.
-            self.awaited = BTreeMap::new();
-        }
-    }
-
     pub(crate) fn has_notices(&self) -> bool {
-        !self.notices.is_empty()
+        self.links.iter().any(|link| link.notice.is_some())
     }
 
     pub(crate) fn send_notices(&mut self) {
-        for notice in std::mem::take(&mut self.notices) {
-            // If the notice is dropped, the next heartbeat carries the commit index.
-            self.send(notice.to, Body::Raft(notice));
+        for link in &mut self.links {
+            if let Some(notice) = link.notice.take() {
+                let body = Body::Raft(notice.to_message(link.peer));
+                // If the notice is dropped, the next heartbeat carries the commit index.
+                self.network.queue(link.peer, &Frame { group: self.group, stamp: link.stamp, body });
+            }
         }
     }
 }

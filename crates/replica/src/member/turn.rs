@@ -349,9 +349,8 @@ impl Member {
     fn shrink_to_fit(&mut self) {
         self.node.shrink_to_fit();
         self.mailbox.shrink_to_fit();
-        self.outbox.shrink_to_fit();
         self.queue.shrink_to_fit();
-        self.identity_actions.shrink_to_fit();
+        self.identity_host.actions.shrink_to_fit();
         if let Some(leader) = self.leadership.own_mut() {
             leader.shrink_to_fit();
         }

@@ -125,10 +125,6 @@ pub(crate) enum IdentityEvent<'a> {
         /// `None` unless the frame is a request.
         log: Option<SenderLog>,
     },
-    /// Raft is given an append with this commit index.
-    Append {
-        commit: u64,
-    },
     /// Raft has accepted a message of a leader.
     LeaderHeard,
     /// A leader's heartbeat has arrived for this group id, but with another cluster id. The

@@ -152,7 +152,6 @@ impl Identity {
             }
             IdentityEvent::RemovalApplied => self.removal.note_applied(),
             IdentityEvent::Frame { sender, kind, log } => self.receive(sender, kind, log, step),
-            IdentityEvent::Append { commit } => self.removal.note_commit(commit),
             IdentityEvent::LeaderHeard => self.hear_leader(step),
             IdentityEvent::Rival { leader } => self.hear_rival(leader, step),
             IdentityEvent::MembersConfirmed { asker } => self.answer_question(asker, step),
@@ -168,6 +167,12 @@ impl Identity {
             IdentityEvent::Tick { is_listed } => self.check_removal(is_listed, step),
         }
         self.assert_invariants();
+    }
+
+    /// Takes the commit index of an append that Raft is given. That is no event, because it needs
+    /// no facts and leads to no action.
+    pub(crate) fn note_append(&mut self, commit: u64) {
+        self.removal.note_commit(commit);
     }
 
     fn assert_invariants(&self) {
@@ -346,6 +351,17 @@ impl Identity {
 
     pub(crate) fn is_record_synced(&self) -> bool {
         self.is_record_synced
+    }
+
+    /// Whether a leader's request or a response needs no [`Identity::step`] if it has its sender's
+    /// [expected stamp](Stamps::expected_from). That step would only deliver it.
+    pub(crate) fn is_steady(&self) -> bool {
+        self.record.standing == Standing::Registered
+            && self.is_record_synced
+            && !self.record.is_removed
+            && self.pending_failure.is_none()
+            && self.forced.is_none()
+            && !self.has_announcements()
     }
 
     /// Whether the replica needs its ticks, so that its group must not become quiescent.

@@ -1,6 +1,6 @@
 //! The stamps of a replica's outgoing frames.
 
-use crate::identity::credentials::Credentials;
+use crate::identity::credentials::{Credentials, Electorate};
 use crate::wire::stamp::{Addressee, FrameSender, Stamp};
 
 /// All that a replica needs to stamp its frames, as of its last `Action::Publish`.
@@ -22,6 +22,18 @@ impl Stamps {
 
     pub(crate) fn for_member(&self, member: u64) -> Stamp {
         Stamp { to: self.credentials.addressee(member), ..self.unaddressed }
+    }
+
+    /// The stamp of a member's frames to this replica, if the registry names both.
+    pub(crate) fn expected_from(&self, member: u64) -> Option<Stamp> {
+        if self.credentials.electorate() != Electorate::Registered {
+            return None;
+        }
+        Some(Stamp {
+            cluster_id: Some(self.unaddressed.cluster_id?),
+            sender: Some(self.credentials.registered(member)?),
+            to: Addressee::Replica(self.credentials.id),
+        })
     }
 
     /// The stamp of an answer to the replica that has sent a frame, even if it is not registered.

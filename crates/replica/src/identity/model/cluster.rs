@@ -211,7 +211,7 @@ impl Transition<'_> {
     fn follow(&mut self, member: u64, commit: usize) {
         self.set_role(member, Role::Follower);
         if self.scenario.asks {
-            self.tell(member, IdentityEvent::Append { commit: commit as u64 });
+            self.cluster.replica_mut(member).identity.note_append(commit as u64);
         }
         // A joining replica learns the first members from a snapshot.
         let replica = self.cluster.replica_mut(member);
