@@ -1,25 +1,22 @@
 //! No operation on a whole log grows faster than the log.
 //!
 //! Each operation runs on logs with 1, 10 and 100 times the segments, groups or snapshots. The test
-//! compares disk calls and allocated bytes, which do not depend on the machine's load, and prints
-//! times too. It is a separate test binary because it counts allocations.
+//! compares disk calls and allocated bytes, which do not depend on the machine's load. It is a
+//! separate test binary because it counts allocations.
 //!
 //! Further tests show that commits on a full disk, idle purges and the memory of a replay do not
 //! grow with the log at all.
-//!
-//! As a benchmark: `SEAWALL_GROWTH=100 cargo test --release --test growth -- --nocapture`.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, LazyLock};
 
 use parking_lot::Mutex;
 use seawall::groups::{EntryKind, GroupOptions, KeyScope, Position, State};
+use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
-use seawall::io::{Disk, RealDisk};
 use seawall::raft::raft::eraftpb::Entry;
 use seawall::raft::raft::{Config, RawNode};
 use seawall::raft::{
@@ -31,6 +28,7 @@ use seawall::{LogView, Options};
 use seawall_test_support::counting_allocator::{Counting, allocated_in_total, peak_of};
 use seawall_test_support::encryption::with_keys;
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
+use seawall_test_support::meter::Meter;
 use seawall_test_support::process::Limit;
 use seawall_test_support::raft::{conf, entries, hard, write_applied};
 
@@ -44,36 +42,12 @@ const MOST_GROWTH: u64 = 20;
 /// The counters are those of the whole process, so one test runs at a time.
 static ALONE: Mutex<()> = Mutex::new(());
 
-static CALLS: AtomicU64 = AtomicU64::new(0);
-
-/// Counts disk calls, and skips syncs, whose time is the device's.
-#[derive(Clone)]
-struct Counter;
-
-impl Interceptor for Counter {
-    fn around<T>(&self, _: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        CALLS.fetch_add(1, Ordering::Relaxed);
-        call()
-    }
-
-    fn sync_data(&self, _: &Arc<dyn seawall::io::File>, _: &str) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn sync_all(&self, _: &Arc<dyn seawall::io::File>, _: &str) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn sync_directory(&self, _: &dyn Disk) -> io::Result<()> {
-        Ok(())
-    }
-}
+static METER: LazyLock<Meter> = LazyLock::new(Meter::default);
 
 struct Cost {
     operation: &'static str,
     calls: u64,
     allocated: u64,
-    time: Duration,
 }
 
 #[derive(Default)]
@@ -81,15 +55,13 @@ struct Costs(Vec<Cost>);
 
 impl Costs {
     fn of<T>(&mut self, operation: &'static str, work: impl FnOnce() -> T) -> T {
-        let calls = CALLS.load(Ordering::Relaxed);
+        let calls = METER.calls();
         let allocated = allocated_in_total();
-        let begun = Instant::now();
         let result = work();
         self.0.push(Cost {
             operation,
-            calls: CALLS.load(Ordering::Relaxed) - calls,
+            calls: METER.calls() - calls,
             allocated: allocated_in_total() - allocated,
-            time: begun.elapsed(),
         });
         result
     }
@@ -101,10 +73,6 @@ struct Shape {
     groups: u64,
     entries_per_group: u64,
     has_snapshots: bool,
-}
-
-fn disk(dir: &Path) -> Arc<dyn Disk> {
-    InterceptedDisk::wrap(Arc::new(RealDisk::open_or_create(dir).unwrap()), Counter)
 }
 
 /// Without mappings, every read is a disk call that can be counted.
@@ -138,7 +106,7 @@ fn examine_open_log(costs: &mut Costs, log: &RaftLog, shape: Shape, backup: &Pat
     costs.of("space", || log.space().unwrap());
     costs.of("key usage", || log.key_usage().unwrap());
     costs.of("scrub", || assert!(log.scrub().unwrap().problems.is_empty()));
-    costs.of("backup", || log.backup_on(disk(backup)).unwrap());
+    costs.of("backup", || log.backup_on(METER.disk(backup)).unwrap());
 }
 
 fn examine_closed_log(costs: &mut Costs, disk: &Arc<dyn Disk>) {
@@ -150,7 +118,7 @@ fn examine_closed_log(costs: &mut Costs, disk: &Arc<dyn Disk>) {
 
 fn measure(shape: Shape) -> Costs {
     let root = tempfile::tempdir().unwrap();
-    let disk = disk(&root.path().join("log"));
+    let disk = METER.disk(&root.path().join("log"));
     let mut costs = Costs::default();
     let log = options(&[1]).open_on(Arc::clone(&disk)).unwrap();
     fill(&mut costs, &log, shape);
@@ -177,20 +145,18 @@ fn measure(shape: Shape) -> Costs {
 
 /// Prints the costs at three sizes, and returns the operations that grow too fast.
 fn compare(name: &str, shape: impl Fn(u64) -> Shape) -> Vec<String> {
-    let base: u64 = std::env::var("SEAWALL_GROWTH").map_or(5, |n| n.parse().unwrap());
-    let sizes = [base, 10 * base, 100 * base];
+    let sizes = [5, 50, 500];
     let [small, medium, large] = sizes.map(|size| measure(shape(size)).0);
-    println!("\n{sizes:?} {name}: disk calls | allocated kB | milliseconds");
+    println!("\n{sizes:?} {name}: disk calls | allocated kB");
     let mut too_fast = Vec::new();
     for ((small, medium), large) in small.iter().zip(&medium).zip(&large) {
         let columns =
             |of: fn(&Cost) -> u64| [small, medium, large].map(|cost| format!("{:>9}", of(cost))).concat();
         println!(
-            "{:<22}{} |{} |{}",
+            "{:<22}{} |{}",
             large.operation,
             columns(|cost| cost.calls),
             columns(|cost| cost.allocated / 1000),
-            columns(|cost| cost.time.as_millis() as u64),
         );
         // The constants keep operations that cost next to nothing from failing.
         if large.calls > MOST_GROWTH * (medium.calls + 10)
@@ -320,7 +286,7 @@ fn a_purge_with_nothing_to_do_visits_no_key() {
 
 /// A log whose groups each have this many committed entries of `len` bytes.
 fn log_to_replay(dir: &Path, groups: u64, count: u64, len: usize) -> RaftLog {
-    let log = RaftOptions::new().first_start(true).node_id(1).open_on(disk(dir)).unwrap();
+    let log = RaftOptions::new().first_start(true).node_id(1).open_on(METER.disk(dir)).unwrap();
     for group in 1..=groups {
         let mut batch = log.batch();
         batch.create_group(group, &conf(&[1])).unwrap();

@@ -57,7 +57,7 @@ fn a_consumer_of_the_highest_index_learns_of_a_removal() {
     let dir = tempfile::tempdir().unwrap();
     let log = GroupOptions::new().open_on(Meter::default().disk(dir.path())).unwrap();
     let group = log.create_group(1, None).unwrap();
-    let task = crate::dropped_futures::Task::new();
+    let task = seawall_test_support::task::Task::new();
     let mut waiting = Box::pin(group.wait_for_async(u64::MAX));
     task.poll_pending(&mut waiting);
     log.remove_group(1).unwrap();
@@ -72,7 +72,7 @@ struct CallsAtWake {
 
 impl Wake for CallsAtWake {
     fn wake(self: Arc<Self>) {
-        self.calls.store(self.meter.calls.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.calls.store(self.meter.calls(), Ordering::Relaxed);
     }
 }
 

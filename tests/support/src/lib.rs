@@ -33,6 +33,7 @@ pub mod golden;
 pub mod intercepted_disk;
 #[cfg(feature = "raft")]
 pub mod killed;
+pub mod meter;
 #[cfg(feature = "raft")]
 pub mod multi_group_cluster;
 #[cfg(feature = "raft")]
@@ -44,6 +45,7 @@ pub mod raw_records;
 pub mod search;
 #[cfg(feature = "raft")]
 pub mod soak;
+pub mod task;
 pub mod watched_disk;
 #[cfg(feature = "sim")]
 pub mod way_out;

@@ -2,6 +2,8 @@
 
 #[cfg(unix)]
 mod unix;
+#[cfg(target_os = "linux")]
+pub mod usage;
 #[cfg(windows)]
 mod windows;
 

@@ -1,0 +1,155 @@
+//! Calls that examine a closed log, and the archive.
+
+use std::hint::black_box;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use seawall::LogView;
+use seawall::groups::{self, GroupView};
+use seawall::raft::{self, RaftView};
+use seawall::repair::{Choice, Plan};
+use seawall_archive::{Archiver, Directory, Moment};
+use seawall_test_support::raft::conf;
+
+use crate::baseline::Step::{self, Files, Index, Read, Scan, Seek};
+use crate::logs::{Interface, Layer, Log, payload, raft_options};
+use crate::raft_drivers::applied_log;
+use crate::report::Outcome;
+use crate::run::{ALL, Case, GROUPED, Run, case, disk};
+use crate::writes::copy_job;
+
+pub(crate) const ARCHIVED: &str = "plain-compressed plain-encrypted raft-many";
+
+pub(crate) const CASES: &[Case] = &[
+    case("LogView: open", ALL, |run| run.measure(&end_job(run), || view(run))),
+    case("LogView: read every record", "plain", |run| {
+        let view = view(run);
+        run.measure(&[Read(run.records)], || {
+            for segment in view.segments() {
+                segment.heads().for_each(|head| drop(black_box(segment.read(head.unwrap().lsn).unwrap())));
+            }
+        })
+    }),
+    case("LogView: the groups", GROUPED, |run| {
+        let view = view(run);
+        run.measure(&view_job(run), || match run.kind.layer {
+            Layer::Raft => drop(RaftView::of(&view).unwrap()),
+            _ => drop(GroupView::of(&view).unwrap()),
+        })
+    }),
+    case("verify", ALL, |run| {
+        let (disk, options) = (disk(&run.dir()), run.kind.options());
+        run.measure(&verify_job(run), || match run.kind.layer {
+            Layer::Plain => drop(seawall::verify_on(&disk).unwrap()),
+            Layer::Raft => drop(raft::verify_on(&disk, &raft_options(options), |_| {}).unwrap()),
+            _ => drop(groups::verify_on(&disk, &options, |_| {}).unwrap()),
+        })
+    }),
+    case("plan to truncate a corrupt log", "plain", |run| {
+        let disk = disk(&corrupt_copy(run));
+        run.measure(&verify_job(run), || Plan::of(&disk, Choice::Cut).unwrap())
+    }),
+    case("plan to drop corrupt groups", "groups raft", |run| {
+        let (disk, options) = (disk(&corrupt_copy(run)), run.kind.options());
+        run.measure(&verify_job(run), || match run.kind.layer {
+            Layer::Raft => drop(raft::repair::DropPlan::of(&disk, &raft_options(options)).unwrap()),
+            _ => drop(groups::repair::DropPlan::of(&disk, &options).unwrap()),
+        })
+    }),
+    case("plan to repair from a copy", "groups raft", |run| {
+        let (source, disk, options) = (disk(&run.dir()), disk(&corrupt_copy(run)), run.kind.options());
+        run.measure(&verify_job(run), || match run.kind.layer {
+            Layer::Raft => drop(raft::repair::CopyPlan::of(&disk, &source, &raft_options(options)).unwrap()),
+            _ => drop(groups::repair::CopyPlan::of(&disk, &source, &options).unwrap()),
+        })
+    }),
+    case("survey for a lost quorum", "raft", |run| {
+        let (disk, options) = (disk(&run.dir()), raft_options(run.kind.options()));
+        run.measure(&verify_job(run), || raft::lost_quorum::Survey::of(&disk, &options).unwrap())
+    }),
+    case("archive: first run", ARCHIVED, |run| {
+        let log = run.open(&run.copy());
+        let mut archiver = archiver(&log, &run.empty_dir());
+        run.measure(&copy_job(run), || archiver.save().unwrap())
+    }),
+    case("archive: 20 runs after one record each", ARCHIVED, |run| small_runs(run, &run.open(&run.copy()))),
+    case("archive: 20 runs beside many snapshots", "raft-many", |run| {
+        let log = applied_log(run);
+        for id in 1..=run.groups / 10 {
+            log.as_raft().unwrap().group(id).unwrap().save_snapshot(1, conf(&[1]), payload(id)).unwrap();
+        }
+        small_runs(run, &log)
+    }),
+    case("archive: verify", ARCHIVED, |run| {
+        let store = Directory::open(archive(run)).unwrap();
+        run.measure(&[Scan(run.bytes), Read(run.records)], || {
+            seawall_archive::verify(&store, |_| {}).unwrap()
+        })
+    }),
+    case("archive: restore", ARCHIVED, |run| {
+        let (store, to) = (Directory::open(archive(run)).unwrap(), run.empty_dir());
+        run.measure(&copy_job(run), || seawall_archive::restore(&store, to, Moment::Latest).unwrap())
+    }),
+];
+
+fn view(run: &Run<'_>) -> LogView {
+    LogView::open(run.dir()).unwrap().with_codecs_of(&run.kind.options())
+}
+
+/// Finds the end of the log. Only a checksum of each record in the newest segment shows where the
+/// intact ones end.
+pub(crate) fn end_job(run: &Run<'_>) -> [Step; 2] {
+    [Seek(run.segments), Read(run.records * run.newest_bytes / run.bytes)]
+}
+
+/// Finds the end of the log, and each group's entries in each segment.
+pub(crate) fn view_job(run: &Run<'_>) -> Vec<Step> {
+    let index_bytes = if run.groups > 0 { 4 * run.records } else { 0 };
+    [&end_job(run)[..], &[Scan(index_bytes), Index(run.groups * run.segments)]].concat()
+}
+
+/// Checks every record, and finds each entry's group.
+pub(crate) fn verify_job(run: &Run<'_>) -> [Step; 2] {
+    [Read(run.records), Index(if run.kind.has_many { run.records } else { 0 })]
+}
+
+/// A copy with 16 wrong bytes in the middle of the log's first segment.
+pub(crate) fn corrupt_copy(run: &Run<'_>) -> PathBuf {
+    let dir = run.copy();
+    let view = LogView::open(&dir).unwrap();
+    let segment = view.segments().iter().find(|segment| segment.used_bytes() > 500_000).unwrap();
+    let file = std::fs::File::options().write(true).open(segment.path()).unwrap();
+    let middle = segment.used_bytes() / 2;
+    std::os::unix::fs::FileExt::write_all_at(&file, &[0xff; 16], middle).unwrap();
+    dir
+}
+
+fn archiver(log: &Log, dir: &Path) -> Archiver {
+    let store = Arc::new(Directory::open(dir).unwrap());
+    match log.as_raft() {
+        Some(log) => Archiver::new(log, store),
+        None => Archiver::new(log.wal(), store),
+    }
+}
+
+/// An archive of the log, which no case may change.
+pub(crate) fn archive(run: &Run<'_>) -> PathBuf {
+    let dir = run.beside("archive");
+    if !dir.exists() {
+        archiver(&run.open(&run.copy()), &dir).save().unwrap();
+    }
+    dir
+}
+
+/// Each run stores the new bytes and a restore point.
+fn small_runs(run: &Run<'_>, log: &Log) -> Outcome {
+    const RUNS: u64 = 20;
+    let mut archiver = archiver(log, &run.empty_dir());
+    archiver.save().unwrap();
+    run.measure(&[Step::Commit { records: RUNS, syncs: RUNS }, Files(2 * RUNS)], || {
+        for number in run.records..run.records + RUNS {
+            log.write(number..number + 1, 1, Interface::Blocking);
+            archiver.save().unwrap();
+        }
+    })
+}
