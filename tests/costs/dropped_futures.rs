@@ -1,71 +1,18 @@
 //! A future that is dropped while it waits leaves neither its task nor memory behind.
 //!
-//! A wait that need never end lets go of its task at once. A wait for the log's own I/O, or for a
-//! proposal's deadline, may keep the task until then.
+//! Only the drivers of Raft keep the waker of their last poll, as their `set_waker` does.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Wake, Waker};
-use std::time::{Duration, Instant};
 
 use seawall::Options;
 use seawall::groups::{EntryKind, GroupOptions};
 use seawall::io::{Disk, RealDisk};
 use seawall::streams::Streams;
 use seawall_test_support::counting_allocator::allocated;
-use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk, quick_dir};
+use seawall_test_support::gated_disk::{Gate, HangingDisk, quick_dir};
+use seawall_test_support::task::{Task, abandon};
 
 use crate::ALONE;
-
-/// Stands for an executor's task, which lives as long as one of its wakers.
-pub(crate) struct Task(Arc<Woken>);
-
-struct Woken(AtomicBool);
-
-impl Wake for Woken {
-    fn wake(self: Arc<Self>) {
-        self.0.store(true, Ordering::SeqCst);
-    }
-}
-
-impl Task {
-    pub(crate) fn new() -> Task {
-        Task(Arc::new(Woken(AtomicBool::new(false))))
-    }
-
-    fn poll(&self, future: &mut (impl Future + Unpin)) -> bool {
-        let waker = Waker::from(Arc::clone(&self.0));
-        Pin::new(future).poll(&mut Context::from_waker(&waker)).is_ready()
-    }
-
-    pub(crate) fn poll_pending(&self, future: &mut (impl Future + Unpin)) {
-        assert!(!self.poll(future), "the future does not wait");
-    }
-
-    pub(crate) fn was_woken(&self) -> bool {
-        self.0.0.load(Ordering::SeqCst)
-    }
-
-    fn is_referenced(&self) -> bool {
-        Arc::strong_count(&self.0) > 1
-    }
-
-    fn await_release(&self) {
-        let deadline = Instant::now() + DEADLINE;
-        while self.is_referenced() {
-            assert!(Instant::now() < deadline, "the task is still referenced");
-            std::thread::sleep(Duration::from_millis(1));
-        }
-    }
-}
-
-/// Polls a future that waits, drops it, and returns its task.
-fn abandon(future: impl Future) -> Task {
-    let task = Task::new();
-    task.poll_pending(&mut Box::pin(future));
-    task
-}
 
 /// Abandons many futures, each of which must let go of its task at once.
 fn check_leaves_nothing<F: Future>(what: &str, mut future: impl FnMut() -> F) {
@@ -141,9 +88,30 @@ fn submits_and_tickets_of_a_plain_log() {
     gate.await_hanging(1);
     while wal.try_submit(&batch).is_ok() {}
     check_leaves_nothing("Wal::submit_async", || wal.submit_async(&batch));
+    assert!(!tickets.iter().any(Task::is_referenced));
     drop(stall);
-    tickets.iter().for_each(Task::await_release);
     wal.commit(&batch).unwrap();
+}
+
+/// An empty batch takes no buffer space, so no backpressure limits the number of its tickets.
+#[test]
+fn tickets_of_empty_batches() {
+    let _alone = ALONE.lock();
+    let dir = quick_dir();
+    let (disk, gate) = gated(&dir);
+    let wal = Options::new().open_on(disk).unwrap();
+    wal.append(b"first").unwrap();
+    let mut batch = wal.batch();
+    batch.push(b"not durable");
+    let stall = Stall::of(&gate);
+    let mut awaited = wal.submit(&batch).unwrap();
+    let task = Task::new();
+    task.poll_pending(&mut awaited);
+    gate.await_hanging(1);
+    check_leaves_nothing("Ticket", || wal.submit(wal.batch()).unwrap());
+    drop(stall);
+    task.await_release();
+    assert!(task.was_woken());
 }
 
 #[test]
@@ -211,7 +179,7 @@ mod raft {
         assert!(tasks.iter().filter(|task| task.is_referenced()).count() <= 1);
 
         member.gate.shut();
-        tasks.push(abandon(member.node().propose(b"x".to_vec(), SOON).unwrap()));
+        assert!(!abandon(member.node().propose(b"x".to_vec(), SOON).unwrap()).is_referenced());
         for _ in 0..100 {
             tasks.push(abandon(member.node().drive_async()));
         }

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use super::batch::{Placement, RecordOffset};
 use super::pipeline::{Assigned, BATCH_LOST, Pipeline};
 use super::state::BlockSeq;
-use super::waiter::{Callback, TaskSlot};
+use super::waiter::{Callback, OwnedSlot};
 use crate::error::Result;
 use crate::lsn::{BatchLsns, Lsn};
 
@@ -23,7 +23,7 @@ pub struct Ticket {
     seq: BlockSeq,
     at: Placement,
     /// Holds the waker once the ticket has been polled. The block's waiter list shares it.
-    slot: Option<Arc<TaskSlot>>,
+    slot: Option<OwnedSlot>,
 }
 
 impl fmt::Debug for Ticket {
@@ -167,7 +167,7 @@ impl Future for Ticket {
             return Poll::Ready(Ok(self.at.lsns()));
         }
         if let Some(slot) = &self.slot {
-            slot.set(cx.waker());
+            slot.0.set(cx.waker());
         }
         let pipeline = Arc::clone(&self.pipeline);
         let mut state = pipeline.state.lock();
@@ -184,9 +184,9 @@ impl Future for Ticket {
                 let error = pipeline.poison_internal(&mut state, BATCH_LOST);
                 return Poll::Ready(Err(error));
             };
-            let slot = Arc::new(TaskSlot::default());
-            slot.set(cx.waker());
-            list.add_task(Arc::clone(&slot));
+            let slot = OwnedSlot::default();
+            slot.0.set(cx.waker());
+            list.add_task(Arc::clone(&slot.0));
             self.slot = Some(slot);
             // The batch may have been submitted with `Flush::WithNext`, but now a task waits for
             // it.

@@ -98,6 +98,25 @@ impl TaskSlot {
             waker.wake();
         }
     }
+
+    /// Whether the slot's future is gone, and dropping the slot runs no user code.
+    fn is_abandoned(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) == 1 && self.0.lock().is_none()
+    }
+}
+
+/// A future's share of a [`TaskSlot`]. Dropping it frees the task, even while a block lists the
+/// slot and the disk stalls.
+#[derive(Debug, Default)]
+pub(super) struct OwnedSlot(pub(super) Arc<TaskSlot>);
+
+impl Drop for OwnedSlot {
+    fn drop(&mut self) {
+        // Any other holder of the lock is taking the waker. In a forked child, it would never
+        // unlock.
+        let waker = self.0.0.try_lock().and_then(|mut waker| waker.take());
+        drop(waker);
+    }
 }
 
 /// The application's completion callback for one batch. It is called exactly once.
@@ -182,6 +201,12 @@ impl Waiters {
     }
 
     pub(super) fn add_task(&mut self, slot: Arc<TaskSlot>) {
+        if self.others.len() == self.others.capacity() {
+            // No backpressure limits the tickets of empty batches. Leaving space for as many
+            // waiters as remain amortizes the cost.
+            self.others.retain(|other| !matches!(other, Waiter::Task(task) if task.is_abandoned()));
+            self.others.reserve(self.others.len());
+        }
         self.others.push(Waiter::Task(slot));
     }
 

@@ -222,6 +222,15 @@ impl Future for Proposal {
     }
 }
 
+impl Drop for Proposal {
+    fn drop(&mut self) {
+        // The node would keep the task until the deadline. Any other holder of the lock is taking
+        // the waker.
+        let waker = self.shared.slot.try_lock().and_then(|mut slot| slot.waker.take());
+        drop(waker);
+    }
+}
+
 /// The node's half of a proposal. If dropped without an outcome, it reports `NodeGone`.
 #[derive(Debug)]
 struct Pending {
