@@ -289,13 +289,12 @@ impl Log {
         self.stores
     }
 
-    /// Waits until all writes of all groups are durable, on another thread.
+    /// Waits until all writes of all groups are durable.
     ///
     /// # Errors
-    /// [`Error::Log`] when a write fails; [`Error::Thread`].
+    /// [`Error::Log`] when a write fails.
     pub async fn sync(&self) -> Result<()> {
-        let groups = self.groups.clone();
-        Ok(on_own_thread(move || groups.sync()).await??)
+        self.threads.durable(self.groups.submit_async(self.groups.batch()).await?).await
     }
 
     /// Makes all writes durable and closes the log, on another thread. Later calls through any

@@ -3,6 +3,8 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+#[path = "../../../openraft/tests/store/abandoned_calls.rs"]
+mod abandoned_calls;
 mod adaptor;
 #[path = "../../../openraft/tests/store/applied.rs"]
 mod applied;

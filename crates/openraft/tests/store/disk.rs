@@ -1,9 +1,7 @@
 //! A stalled disk blocks no task, and a failed disk stops every group.
 
-use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
-use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use openraft::entry::RaftEntry as _;
@@ -69,58 +67,6 @@ async fn appended_is_readable_and_not_yet_durable() {
     assert!(!appended_early && !truncated_early && !voted_early, "acknowledged before the sync returned");
     saving.await;
     receive.await.unwrap().unwrap();
-}
-
-/// Stands for an executor's task, which lives as long as one of its wakers.
-struct Task(AtomicBool);
-
-impl Wake for Task {
-    fn wake(self: Arc<Self>) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-/// Polls a future once, drops it, and returns its task.
-fn abandon(future: impl Future) -> Weak<Task> {
-    let task = Arc::new(Task(AtomicBool::new(false)));
-    let waker = Waker::from(Arc::clone(&task));
-    drop(pin!(future).poll(&mut Context::from_waker(&waker)));
-    Arc::downgrade(&task)
-}
-
-#[tokio::test]
-async fn dropped_futures_leave_no_task_lock_or_lease_behind() {
-    let (_dir, log, gate) = hanging(Options::new().max_staged_size(4096));
-    let mut store = log.group::<Nodes>(1).await.unwrap();
-    store.blocking_append([entry(0, 1), entry(1, 1)]).await.unwrap();
-    drop(log.group::<Nodes>(2).await.unwrap());
-    gate.close("fdatasync", ".seg");
-    let mut tasks = Vec::new();
-    // The first calls wait for their sync, and the later ones for buffer space.
-    for term in 1..100 {
-        tasks.push(abandon(store.save_vote(&Vote::new(term, 1))));
-        tasks.push(abandon(store.truncate_after(Some(entry(1, 1).log_id()))));
-        tasks.push(abandon(store.blocking_append([entry(2, 1000)])));
-        tasks.push(abandon(store.save_committed(Some(entry(1, 1).log_id()))));
-        tasks.push(abandon(store.purge(entry(0, 1).log_id())));
-        tasks.push(abandon(log.group::<Nodes>(3)));
-        tasks.push(abandon(log.remove_group(2)));
-        tasks.push(abandon(log.sync()));
-    }
-    gate.open();
-
-    store.save_vote(&Vote::new(100, 1)).await.unwrap();
-    drop(log.group::<Nodes>(3).await.unwrap());
-    // A dropped call may have taken effect.
-    if log.groups().contains(&2) {
-        log.remove_group(2).await.unwrap();
-    }
-    let released = async {
-        while tasks.iter().any(|task| task.strong_count() > 0) {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, released).await.unwrap();
 }
 
 /// Ten thousand groups on two threads wait for a stalled disk, most of them under backpressure.

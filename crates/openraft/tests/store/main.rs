@@ -3,6 +3,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod abandoned_calls;
 mod applied;
 mod cluster;
 mod contract;
