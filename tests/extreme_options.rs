@@ -13,10 +13,11 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use seawall::groups::{GroupOptions, Position};
-use seawall::raft::{Node, NodeConfig, RaftOptions};
+use seawall::raft::raft::Config;
+use seawall::raft::{Node, NodeConfig, RaftOptions, ReadyLoop, Work, slog};
 use seawall::streams::{Keep, Streams};
-use seawall::{Flush, Options};
-use seawall_archive::{Archiver, Directory};
+use seawall::{Flush, Lsn, Options};
+use seawall_archive::{Archiver, Directory, Moment, Plan};
 use seawall_test_support::gated_disk::quick_dir;
 use seawall_test_support::raft::conf;
 
@@ -27,6 +28,11 @@ const U64: [u64; 5] = [0, 1, u64::MAX / 2, u64::MAX - 1, u64::MAX];
 const USIZE: [usize; 5] = [0, 1, usize::MAX / 2, usize::MAX - 1, usize::MAX];
 const TIMES: [Duration; 4] =
     [Duration::ZERO, Duration::from_nanos(1), Duration::from_secs(u64::MAX / 2), Duration::MAX];
+
+fn extreme_dates() -> [SystemTime; 3] {
+    let far = Duration::from_secs(if cfg!(windows) { 1 << 33 } else { u64::MAX / 2 });
+    [SystemTime::UNIX_EPOCH - far, SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH + far]
+}
 
 /// The messages of the panics on all threads.
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
@@ -124,6 +130,44 @@ fn use_nodes(dir: &Path, options: &RaftOptions, config: impl Fn(NodeConfig) -> N
     Ok(())
 }
 
+/// Runs two members through an election, proposals and the checkpoints that their loops ask for.
+fn use_ready_loops(dir: &Path, config: impl Fn(&mut Config), checkpoint_every: u64, keep: u64) -> Outcome {
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let mut members = Vec::new();
+    for id in [1, 2] {
+        let log = RaftOptions::new()
+            .wal(small())
+            .first_start(true)
+            .node_id(id)
+            .open(dir.join(format!("loop-{id}")))?;
+        let mut own = ReadyLoop::config(id);
+        config(&mut own);
+        let (raw, mut ready_loop) = ReadyLoop::start(&own, log.create_group(1, conf(&[1, 2]))?, &logger)?;
+        ready_loop.checkpoint_every(checkpoint_every);
+        members.push((raw, ready_loop));
+    }
+    let (raw, ready_loop) = &mut members[0];
+    ready_loop.campaign(raw)?;
+    let mut messages = Vec::new();
+    for turn in 0..60 {
+        let (raw, ready_loop) = &mut members[turn % 2];
+        raw.tick();
+        for message in std::mem::take(&mut messages) {
+            ready_loop.step(raw, message)?;
+        }
+        // A follower refuses it, and so does a leader with tight limits.
+        drop(ready_loop.propose(raw, Vec::new(), vec![7]));
+        while let Some(work) = ready_loop.next(raw)? {
+            match work {
+                Work::Send(sent) => messages.extend(sent),
+                Work::Checkpoint(index) => ready_loop.checkpoint(raw, index, b"state", keep)?,
+                _ => {}
+            }
+        }
+    }
+    Ok(())
+}
+
 fn use_archiver(dir: &Path, options: &Options, run: impl FnOnce(Archiver) -> Outcome) -> Outcome {
     let wal = options.open(dir.join("archived"))?;
     std::fs::create_dir(dir.join("archive"))?;
@@ -164,9 +208,7 @@ fn try_log_options(failures: &Failures) {
     each(failures, "slow_sync", &TIMES, Options::slow_sync);
     each(failures, "failover_after", &TIMES, Options::failover_after);
     each(failures, "return_after", &TIMES, Options::return_after);
-    let far = Duration::from_secs(if cfg!(windows) { 1 << 33 } else { u64::MAX / 2 });
-    let times = [SystemTime::UNIX_EPOCH - far, SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH + far];
-    each(failures, "clock", &times, |options, time| options.clock(move || time));
+    each(failures, "clock", &extreme_dates(), |options, time| options.clock(move || time));
 }
 
 fn try_group_options(failures: &Failures) {
@@ -229,6 +271,46 @@ fn try_node_config(failures: &Failures) {
     each(failures, "max_unapplied_size", &U64, NodeConfig::max_unapplied_size);
 }
 
+fn try_ready_loop(failures: &Failures) {
+    fn each<T: Copy + Debug>(failures: &Failures, name: &str, values: &[T], set: fn(&mut Config, T)) {
+        failures
+            .try_each(name, values, |dir, value| use_ready_loops(dir, |config| set(config, value), 100, 1));
+    }
+    failures.try_each("checkpoint_every", &U64, |dir, bytes| use_ready_loops(dir, |_| {}, bytes, 1));
+    failures.try_each("keep", &U64, |dir, keep| use_ready_loops(dir, |_| {}, 100, keep));
+    each(failures, "Config::id", &U64, |config, n| config.id = n);
+    each(failures, "Config::applied", &U64, |config, n| config.applied = n);
+    each(failures, "Config::election_tick", &USIZE, |config, n| config.election_tick = n);
+    each(failures, "Config::heartbeat_tick", &USIZE, |config, n| config.heartbeat_tick = n);
+    each(failures, "Config::min_election_tick", &USIZE, |config, n| config.min_election_tick = n);
+    each(failures, "Config::max_election_tick", &USIZE, |config, n| config.max_election_tick = n);
+    each(failures, "Config::max_size_per_msg", &U64, |config, n| config.max_size_per_msg = n);
+    each(failures, "Config::max_inflight_msgs", &USIZE, |config, n| config.max_inflight_msgs = n);
+    each(failures, "Config::max_uncommitted_size", &U64, |config, n| config.max_uncommitted_size = n);
+    each(failures, "Config::max_committed_size_per_ready", &U64, |config, n| {
+        config.max_committed_size_per_ready = n
+    });
+    each(failures, "Config::priority", &[i64::MIN, -1, i64::MAX], |config, n| config.priority = n);
+}
+
+fn try_restore(failures: &Failures) {
+    fn restore(dir: &Path, moment: Moment, timeline: u32, memory: u64) -> Outcome {
+        use_archiver(dir, &small(), |_| Ok(()))?;
+        let store = Directory::open(dir.join("archive"))?;
+        let plan = Plan::on_timeline(&store, timeline, moment)?;
+        plan.force().max_memory(memory).restore(dir.join("restored"), |_| {})?;
+        Ok(())
+    }
+    failures.try_each("defaults of a restore", &[()], |dir, ()| {
+        restore(dir, Moment::Latest, 1, 1 << 20).unwrap();
+        Ok(())
+    });
+    failures.try_each("max_memory", &U64, |dir, bytes| restore(dir, Moment::Latest, 1, bytes));
+    failures.try_each("on_timeline", &U32, |dir, timeline| restore(dir, Moment::Latest, timeline, 1 << 20));
+    failures.try_each("Moment::At", &extreme_dates(), |dir, time| restore(dir, Moment::At(time), 1, 1 << 20));
+    failures.try_each("Moment::Below", &U64, |dir, n| restore(dir, Moment::Below(Lsn::new(n)), 1, 1 << 20));
+}
+
 fn try_archiver(failures: &Failures) {
     fn each<T: Copy + Debug>(failures: &Failures, name: &str, values: &[T], run: fn(Archiver, T) -> Outcome) {
         failures.try_each(name, values, |dir, value| {
@@ -270,13 +352,16 @@ fn no_value_of_an_option_panics() {
         use_groups(dir, GroupOptions::new().wal(small())).unwrap();
         use_streams(&dir.join("streams"), Keep::all(), 1).unwrap();
         use_nodes(dir, &RaftOptions::new().wal(small()), |config| config).unwrap();
+        use_ready_loops(dir, |_| {}, 100, 1).unwrap();
         use_archiver(dir, &small(), |_| Ok(())).unwrap();
         Ok(())
     });
     try_log_options(&failures);
     try_group_options(&failures);
     try_node_config(&failures);
+    try_ready_loop(&failures);
     try_archiver(&failures);
+    try_restore(&failures);
     std::panic::set_hook(usual_hook);
     let failures = failures.0.into_inner();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
