@@ -162,3 +162,33 @@ fn each_earlier_run_of_a_tool_adds_few_calls() {
     println!("run 10: {:?}, run 60: {:?}", costs[10], costs[60]);
     assert!(costs[60].calls <= costs[10].calls + 50 * 4);
 }
+
+/// Each run begins a segment, for the reason in the header of `wal::recovery`.
+#[test]
+fn the_runs_of_a_tool_that_checkpoints_or_purges_leave_no_files() {
+    let _alone = ALONE.lock();
+    let checkpoint = |disk, _| {
+        let wal = Options::new().open_on(disk).unwrap();
+        wal.checkpoint(wal.append(b"one record").unwrap()).unwrap();
+        wal.close().unwrap();
+    };
+    // The group keeps all its entries, so the purge must relocate them.
+    let purge = |disk, run| {
+        let log = GroupOptions::new().open_on(disk).unwrap();
+        let group = if run == 0 { log.create_group(1, None).unwrap() } else { log.group(1).unwrap() };
+        group.append(&[b"one entry"]).unwrap().1.wait().unwrap();
+        log.purge().unwrap();
+        log.close().unwrap();
+    };
+    let tools: [fn(Arc<dyn Disk>, u64); 2] = [checkpoint, purge];
+    for tool in tools {
+        let dir = seawall_test_support::gated_disk::quick_dir();
+        let disk = Meter::default().disk(dir.path());
+        let files_after = |run| {
+            tool(disk.clone(), run);
+            disk.list().unwrap().len()
+        };
+        let files: Vec<usize> = (0..60).map(files_after).collect();
+        assert!(files.iter().all(|count| *count <= 12), "{files:?}");
+    }
+}

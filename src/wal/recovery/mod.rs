@@ -33,9 +33,16 @@
 //!   records over itself.
 //!
 //! A reopened log never appends to its old tail. The previously active segment is sealed after its
-//! last valid block, and new blocks go to another file. That holds after a clean close too: the
-//! directory may have been copied since, and both copies would write different blocks under one
-//! segment id and salt, by which checksums and archives identify a segment's bytes.
+//! last valid block, and new blocks go to another file. That holds after a clean close too, because
+//! nothing in the directory shows whether it has been copied, or rolled back to a snapshot, since:
+//!
+//! * Two copies would write different blocks under one segment id and salt. The blocks of one would
+//!   pass their checksums in the other, so recovery could take them for durability evidence, and an
+//!   archive or a repair from a backup could join the two histories in one file.
+//! * A new salt cannot be given to the old file, because all its checksums depend on it.
+//!
+//! So each run that appends leaves a segment, and a later open reads its header and its footer.
+//! A checkpoint, a release or a purge frees those segments like any others.
 
 mod broken_chain;
 mod checkpoint;
