@@ -27,6 +27,9 @@ use crate::{Replica, StateMachine};
 /// The upper bound for `largest_command`, because a command must fit into one network frame.
 const MAX_COMMAND: u64 = 16 << 20;
 
+/// Each driver is a task that starts with the host.
+const MAX_DRIVERS: usize = 1024;
+
 /// Options for starting a [`Host`].
 #[must_use]
 pub struct HostOptions {
@@ -496,6 +499,8 @@ fn check_settings(settings: &Settings) -> Result<(), Error> {
         || settings.digest_interval.is_zero()
     {
         "`max_pending_bytes`, `max_backlog` and `digest_interval` must not be zero".to_owned()
+    } else if settings.drivers > MAX_DRIVERS {
+        format!("`drivers` may be {MAX_DRIVERS} at most; more than the number of cores gain nothing")
     } else if settings.largest_command > MAX_COMMAND {
         format!("a command may have {MAX_COMMAND} bytes at most, and not {}", settings.largest_command)
     } else if settings.cluster_name.len() > MAX_TEXT {

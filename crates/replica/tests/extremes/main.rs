@@ -1,0 +1,30 @@
+//! Calls that are dropped while they wait, and extreme values of options. This is a separate test
+//! binary because it counts allocations, and because its panic hook sees the hosts' tasks.
+
+#[allow(dead_code)]
+#[path = "../replica/cluster.rs"]
+mod cluster;
+mod dropped_calls;
+#[allow(dead_code)]
+#[path = "../replica/mesh.rs"]
+mod mesh;
+mod options;
+
+use parking_lot::Mutex;
+use seawall_test_support::counting_allocator::Counting;
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
+
+/// The allocator and the panic hook belong to the whole process, so one test runs at a time.
+static ALONE: Mutex<()> = Mutex::new(());
+
+fn run_alone(test: impl Future<Output = ()>) {
+    let _alone = ALONE.lock();
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .start_paused(true)
+        .build()
+        .unwrap()
+        .block_on(test);
+}
