@@ -152,6 +152,20 @@ fn a_power_loss_after_the_call_keeps_the_log_and_the_record() {
 }
 
 #[test]
+fn many_groups_share_their_syncs() {
+    let storage = MemStorage::new_with_conf_state(conf(&[1, 2, 3]));
+    storage.wl().append(&[entry(1, 1), entry(2, 1)]).unwrap();
+    storage.wl().set_hardstate(hard(1, 1, 2));
+    let groups: Vec<_> = (1..=100).map(|id| OldGroup { id, storage: &storage, applied: 1 }).collect();
+    let new = SimDisk::new();
+    let log = options().migrate_on(Arc::new(new.clone()), &SimDisk::new(), &groups).unwrap();
+    let syncs = log.wal().stats().syncs;
+    assert!(syncs < 10, "{syncs}");
+    let log = options().open_on(Arc::new(new.crash(CrashStyle::LoseAll))).unwrap();
+    assert!((1..=100).all(|id| contents(&log.group(id).unwrap()) == contents(&storage)));
+}
+
+#[test]
 fn an_old_store_that_was_used_again_is_refused() {
     let uses: [fn(&MemStorage); 3] = [
         |store| store.wl().set_hardstate(hard(4, 0, 250)),

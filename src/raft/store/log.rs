@@ -126,6 +126,25 @@ impl RaftLog {
         self.create(id, at, &Fixed::starting_after(at, self.shared.providers().policy()), conf)
     }
 
+    /// Like [`RaftLog::create_group_behind`], or at the start of a log, but does not wait for a sync.
+    pub(in crate::raft) fn submit_group(
+        &self,
+        id: u64,
+        after: Position,
+        conf: &ConfState,
+    ) -> Result<GroupStorage> {
+        if after.index > 0 {
+            validate_batch::check_start_after(id, after, conf)?;
+        }
+        let log = self.shared.log();
+        let fixed = Fixed::starting_after(after, self.shared.providers().policy());
+        let fixed = initial_state(fixed, conf, self.node_id(), log.tombstone(id)?);
+        let mut batch = log.batch();
+        batch.create_group(id, Some(after), state_fields::encode(&fixed, conf))?;
+        drop(log.submit_with(batch, Flush::WithNext)?);
+        self.group(id).ok_or(Error::NoSuchGroup { group: id })
+    }
+
     fn create(&self, id: u64, after: Position, fixed: &Fixed, conf: &ConfState) -> Result<GroupStorage> {
         let fixed = initial_state(*fixed, conf, self.node_id(), self.shared.log().tombstone(id)?);
         let group =

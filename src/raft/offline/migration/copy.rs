@@ -3,10 +3,11 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use ::raft::eraftpb::{Entry, Snapshot, SnapshotMetadata};
+use ::raft::eraftpb::{Entry, Snapshot};
 use ::raft::{GetEntriesContext, Storage, StorageError};
 
 use super::{MigrationError, Progress, Result};
+use crate::Flush;
 use crate::groups::Position;
 use crate::raft::store::snapshot::Meta;
 use crate::raft::{Error, GroupStorage, RaftLog, SnapshotPolicy};
@@ -43,7 +44,7 @@ impl<S: Storage> OldGroup<'_, S> {
         Ok(Progress { term: hard.term, vote: hard.vote, last: if first <= last { last } else { 0 } })
     }
 
-    /// Copies the group into `log`, without its snapshot. The copy is durable when this returns.
+    /// Copies the group into `log`, without its snapshot. The caller syncs once for all groups.
     pub(super) fn copy_to(&self, log: &RaftLog) -> Result<()> {
         let group = self.id;
         let applied = self.applied;
@@ -56,16 +57,9 @@ impl<S: Storage> OldGroup<'_, S> {
                 Error::AppliedOutOfRange { group, index: applied, lowest: compacted, highest: last }.into()
             );
         }
-        let Position { index: compacted, term } = self.start(first, log)?;
-        let new = if compacted == 0 {
-            log.create_group(group, state.conf_state.clone())?
-        } else {
-            let mut before = SnapshotMetadata::default();
-            before.index = compacted;
-            before.term = term;
-            before.set_conf_state(state.conf_state.clone());
-            log.create_group_behind(group, &before)?
-        };
+        let start = self.start(first, log)?;
+        let compacted = start.index;
+        let new = log.submit_group(group, start, &state.conf_state)?;
         let mut copied = compacted;
         while copied < last {
             copied += self.copy_chunk(&new, copied + 1, last)?;
@@ -78,7 +72,7 @@ impl<S: Storage> OldGroup<'_, S> {
             batch.set_conf_state(group, applied, &state.conf_state)?;
             batch.set_applied(group, applied, self.read(|old| old.term(applied))?)?;
         }
-        log.commit(batch)?;
+        drop(log.submit_with(batch, Flush::WithNext)?);
         Ok(())
     }
 
@@ -169,7 +163,7 @@ impl<S: Storage> OldGroup<'_, S> {
         }
         let mut batch = log.batch();
         batch.append(self.id, &entries)?;
-        log.commit(batch)?;
+        drop(log.submit_with(batch, Flush::WithNext)?);
         let count = entries.len() as u64;
         match new.entries(first, first + count, None, blocking()) {
             Ok(copy) if copy.iter().map(stored_fields).eq(entries.iter().map(stored_fields)) => Ok(count),

@@ -160,6 +160,7 @@ fn receive<S: Storage>(
     in_progress_file::set(disk)?;
     log.groups().into_iter().try_for_each(|id| log.remove_group_without_tombstone(id))?;
     groups.iter().try_for_each(|group| group.copy_to(log))?;
+    log.sync()?;
     // The snapshots come last, because a store that panics there may poison its own lock.
     groups.iter().try_for_each(|group| group.copy_snapshot_to(log))
 }
