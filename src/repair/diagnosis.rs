@@ -10,17 +10,17 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::NewSuperblock;
 use super::new_segments::Layout;
 use super::offline::OfflineLog;
 use super::overlay::Overlay;
 use super::rebuild_blocks::{Replacements, rebuild_blocks};
 use super::restore_bytes::{FileAction, FileStep, Restorer};
+use super::{Choice, NewSuperblock, Plan};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, RepairProblem, Result, StandbyProblem};
 use crate::format::segment::{Predecessor, parse_file_name};
 use crate::format::superblock::{Checkpoint, FILE_NAME, Superblock};
 use crate::format::{DATA_START, PAGE, UNFINISHED_UNDO, WITH_TIMES, align_up};
-use crate::inspect::verify::{damage_on, damage_under};
+use crate::inspect::verify::{IntactSegments, damage_beyond, damage_on};
 use crate::inspect::view::LogView;
 use crate::io::patched::Patch;
 use crate::io::{Access, Dirs, Disk, Side, names};
@@ -84,6 +84,8 @@ pub struct Diagnosis {
     request: Request,
     problems: Vec<Corruption>,
     problems_left: Vec<Corruption>,
+    /// The intact segments of the real directory.
+    intact: IntactSegments,
     overlay: Overlay,
     steps: Vec<FileStep>,
     superblock: Superblock,
@@ -106,15 +108,16 @@ impl Diagnosis {
     /// Examines the log in `disk`. Takes no lock and changes nothing.
     ///
     /// # Errors
-    /// As [`Plan::of`](super::Plan::of).
+    /// As [`Plan::of`].
     pub fn of(disk: &Arc<dyn Disk>, request: Request) -> Result<Diagnosis> {
         let mut foreign_superblock = None;
+        let mut intact = IntactSegments::default();
         let (problems, found) = match SuperblockFile::read(disk) {
             Ok(superblock) if request.may_rebuild_superblock() && is_of_another_log(disk, &superblock) => {
                 foreign_superblock = Some(superblock.uuid);
                 (vec![unusable_superblock(disk)], None)
             }
-            Ok(superblock) => (damage_on(disk)?, Some(superblock)),
+            Ok(superblock) => (damage_on(disk, &mut intact)?, Some(superblock)),
             Err(e) => (lost_superblock(disk, &request, e)?, None),
         };
         if !problems.is_empty() && names(&**disk)?.iter().any(|name| name == UNFINISHED_UNDO) {
@@ -126,6 +129,7 @@ impl Diagnosis {
             lock: None,
             problems_left: problems.clone(),
             problems,
+            intact,
             overlay: Overlay::over(disk),
             steps: Vec::new(),
             superblock: match found {
@@ -257,8 +261,18 @@ impl Diagnosis {
 
     fn verify_overlay(&mut self) -> Result<()> {
         self.overlay.set_superblock(self.superblock);
-        self.problems_left = damage_under(&self.overlay.as_disk(), &self.superblock)?;
+        self.problems_left = self.damage_of(&self.overlay)?;
         Ok(())
+    }
+
+    /// The plan that truncates the log as it will be after the steps.
+    pub(crate) fn plan_cut(&self) -> Result<Plan> {
+        Plan::beyond(&self.disk(), Choice::Cut, self.intact.without(|name| self.overlay.changes(name)))
+    }
+
+    fn damage_of(&self, overlay: &Overlay) -> Result<Vec<Corruption>> {
+        let intact = self.intact.without(|name| overlay.changes(name));
+        damage_beyond(&overlay.as_disk(), &self.superblock, intact)
     }
 
     /// Applies the patches, and rebuilds the blocks that are still corrupt from their segment's
@@ -283,7 +297,7 @@ impl Diagnosis {
                 overlay.patch(&one.segment.name, patch);
             }
         }
-        if !damage_under(&overlay.as_disk(), &self.superblock)?.is_empty() {
+        if !self.damage_of(&overlay)?.is_empty() {
             return Ok(false);
         }
         let view = LogView::open_damaged_on(&overlay.as_disk())?.with_codecs_of(&self.request.options);
@@ -500,7 +514,7 @@ fn lost_superblock(disk: &Arc<dyn Disk>, request: &Request, error: Error) -> Res
     match (&error, Dirs::of(disk).standby()) {
         // A new superblock would turn the part that was copied into a log that looks whole.
         (Error::Corruption(c), _) if c.is_unfinished_copy() => Err(error),
-        (Error::Corruption(_), _) if may_rebuild => damage_on(disk),
+        (Error::Corruption(_), _) if may_rebuild => damage_on(disk, &mut IntactSegments::default()),
         (Error::Standby { problem: StandbyProblem::Missing, .. }, Some(standby))
             if may_rebuild && !segments_from(SegmentId::default(), &standby)?.is_empty() =>
         {

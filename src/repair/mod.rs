@@ -56,7 +56,7 @@ use crate::error::{Corruption, Error, LogUuid, RepairProblem, Result};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::{Checkpoint, Superblock};
 use crate::format::{DATA_START, PAGE, align_up};
-use crate::inspect::verify::{damage_on, damage_under};
+use crate::inspect::verify::{IntactSegments, damage_beyond, damage_on};
 use crate::inspect::view::LogView;
 use crate::io::{Access, Dirs, Disk, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
@@ -159,6 +159,11 @@ impl Plan {
     /// directory to a healthy device and repair the copy; [`Error::UnsupportedVersion`],
     /// [`Error::Foreign`].
     pub fn of(disk: &Arc<dyn Disk>, choice: Choice) -> Result<Plan> {
+        Plan::beyond(disk, choice, IntactSegments::default())
+    }
+
+    /// Like [`Plan::of`], but does not verify the `intact` segments again.
+    fn beyond(disk: &Arc<dyn Disk>, choice: Choice, mut intact: IntactSegments) -> Result<Plan> {
         let found = SuperblockFile::read(disk);
         let (superblock, rebuilt) = match (choice, found) {
             (Choice::RebuildSuperblock { owner, oldest }, Err(Error::Corruption(_))) => {
@@ -167,9 +172,9 @@ impl Plan {
             }
             (_, found) => (found?, None),
         };
-        let problems = damage_on(disk)?;
+        let problems = damage_on(disk, &mut intact)?;
         let problems_left = match &rebuilt {
-            Some(rebuilt) => damage_under(disk, &rebuilt.superblock)?,
+            Some(rebuilt) => damage_beyond(disk, &rebuilt.superblock, intact)?,
             None => Vec::new(),
         };
         let prefix = Prefix::read(disk, &superblock)?;

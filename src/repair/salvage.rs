@@ -8,8 +8,8 @@
 //! Records keep their LSNs, so a range begins with a segment and ends at a corrupt block. A log
 //! with a checkpoint always keeps the first range, because its replay must not skip a record.
 
+use super::Plan;
 use super::diagnosis::Diagnosis;
-use super::{Choice, Plan};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::superblock::Checkpoint;
 use crate::lsn::SegmentId;
@@ -59,7 +59,7 @@ impl Salvage {
         if !kept.is_start {
             diagnosis.begin_with(kept.first)?;
         }
-        let cut = Some(Plan::of(&diagnosis.disk(), Choice::Cut)?);
+        let cut = Some(diagnosis.plan_cut()?);
         Ok(Salvage { begins_later: !kept.is_start, cut, alternative: ranges.pop().map(|range| range.first) })
     }
 
@@ -71,7 +71,7 @@ impl Salvage {
         if let Some(first) = after_release {
             diagnosis.begin_with(first)?;
         }
-        let mut salvage = match Plan::of(&diagnosis.disk(), Choice::Cut) {
+        let mut salvage = match diagnosis.plan_cut() {
             // The state may be newer than the corruption, and older records would overwrite it.
             Ok(cut) if !is_known && cut.loss().is_some() => Salvage::NOTHING,
             Ok(cut) => Salvage::by_cut(cut),

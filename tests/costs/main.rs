@@ -4,6 +4,7 @@
 mod dropped_futures;
 mod purging;
 mod reading;
+mod repairing;
 mod streams;
 
 use parking_lot::Mutex;

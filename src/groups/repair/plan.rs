@@ -33,8 +33,7 @@ use crate::groups::types::error::{Error, Result};
 use crate::groups::types::options::GroupOptions;
 use crate::io::Disk;
 use crate::repair::{
-    Choice, Consent, Diagnosis, Layer, Marks, OfflineLog, Only, Plan, Repaired, Repairing, Salvage,
-    SpaceNeeded,
+    Consent, Diagnosis, Layer, Marks, OfflineLog, Only, Repaired, Repairing, Salvage, SpaceNeeded,
 };
 use crate::report::Cut;
 use crate::{LogView, Lsn, SegmentReader, verify_on};
@@ -109,7 +108,7 @@ impl RepairPlan {
             || plan.torn.iter().any(|cut| cut.has_flipped_bit)
             || plan.diagnosis.begins_later()?;
         match (only, plan.rules.is_some()) {
-            (Some(Only::Cut), _) => plan.salvage = Some(Salvage::by_cut(Plan::of(&disk, Choice::Cut)?)),
+            (Some(Only::Cut), _) => plan.salvage = Some(Salvage::by_cut(plan.diagnosis.plan_cut()?)),
             (None, _) if !has_work => {}
             (_, true) => plan.plan_groups()?,
             (_, false) => plan.salvage = Some(Salvage::of(&mut plan.diagnosis)?),

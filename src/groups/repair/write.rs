@@ -26,11 +26,13 @@ pub(super) fn rewrite(steps: &GroupSteps, options: &Options, segments: &mut NewS
     let view = steps.view();
     let batch = Batch::without_limits(view.keeping_encryption(options.clone()).check()?.encoder);
     let mut writer = Rewriter { view, sources: steps.sources(), segments, batch };
+    // The records of many groups share each block.
+    let mut times = BlockTimes::default();
     for draft in steps.drafts().iter().filter(|draft| draft.outline().kept.is_some()) {
         let root = draft.root();
         let created = label(Kind::State(StateKind::Created), draft.id(), root.start.as_position());
         writer.batch.push_labelled(created, &[&encode_root(root)]);
-        writer.entries(draft)?;
+        writer.entries(draft, &mut times)?;
         writer.keys(KeyScope::Group(draft.id()), &draft.found(view).contents.keys)?;
     }
     writer.keys(KeyScope::Log, steps.log_key_table())?;
@@ -65,11 +67,10 @@ impl Rewriter<'_> {
         Some(if found == 0 { fallback } else { found })
     }
 
-    fn entries(&mut self, draft: &Draft) -> Result<()> {
-        let mut times = BlockTimes::default();
+    fn entries(&mut self, draft: &Draft, times: &mut BlockTimes) -> Result<()> {
         for run in draft.runs().iter() {
             match run.slot.origin {
-                Origin::Own => self.own_entries(draft, run, &mut times)?,
+                Origin::Own => self.own_entries(draft, run, times)?,
                 Origin::Source(number) => self.copied_entries(draft, run, number)?,
                 Origin::Unreadable => return Err(unreadable()),
             }

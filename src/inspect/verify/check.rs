@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::intact_segments::IntactSegments;
 use super::progress::Meter;
 use super::report::{SegmentCheck, VerifyReport};
 use crate::error::{CorruptionReason, Error, Result, Witness};
@@ -15,12 +16,16 @@ use crate::wal::options::{ReadMode, TailPolicy};
 use crate::wal::parallel::Cores;
 use crate::wal::recovery::{
     Catalog, ChainSegment, Counts, ScanOptions, Unchained, UnchainedSegment, is_log_name, proven_by,
-    scan_sealed, scan_tail, walk, witness,
+    scan_tail, walk, witness,
 };
 use crate::wal::segment::{Segment, SuperblockFile, has_corrupt_footer, last_block_end, load_footer};
 
 /// Reads the whole log and reports all faults. A concurrent writer's changes may appear as faults.
-pub(super) fn check(disk: &Arc<dyn Disk>, meter: &mut Meter<'_>) -> Result<VerifyReport> {
+pub(super) fn check(
+    disk: &Arc<dyn Disk>,
+    intact: &mut IntactSegments,
+    meter: &mut Meter<'_>,
+) -> Result<VerifyReport> {
     let sb = match SuperblockFile::read(disk) {
         Ok(sb) => sb,
         Err(Error::Corruption(c)) => {
@@ -37,7 +42,7 @@ pub(super) fn check(disk: &Arc<dyn Disk>, meter: &mut Meter<'_>) -> Result<Verif
         }
         Err(e) => return Err(e),
     };
-    let mut report = check_under(disk, &sb, meter)?;
+    let mut report = check_under(disk, &sb, intact, meter)?;
     let newest = report.segments.last().map_or(sb.oldest, |s| s.id);
     let oldest = SuperblockFile::read(disk)?.oldest;
     forget_released(&mut report, oldest);
@@ -49,11 +54,12 @@ pub(super) fn check(disk: &Arc<dyn Disk>, meter: &mut Meter<'_>) -> Result<Verif
 pub(super) fn check_under(
     disk: &Arc<dyn Disk>,
     sb: &Superblock,
+    intact: &mut IntactSegments,
     meter: &mut Meter<'_>,
 ) -> Result<VerifyReport> {
     let mut report = VerifyReport { uuid: Some(sb.uuid), owner: sb.owner, ..VerifyReport::empty() };
     match Catalog::read(disk, sb, Access::Read) {
-        Ok(catalog) => in_order(&catalog, sb, &mut report, meter)?,
+        Ok(catalog) => in_order(&catalog, sb, intact, &mut report, meter)?,
         Err(Error::Corruption(c)) => {
             report.add(*c);
             file_by_file(disk, sb, &mut report, meter)?;
@@ -102,6 +108,7 @@ fn forget_released(report: &mut VerifyReport, oldest: SegmentId) {
 fn in_order(
     catalog: &Catalog,
     sb: &Superblock,
+    intact: &mut IntactSegments,
     report: &mut VerifyReport,
     meter: &mut Meter<'_>,
 ) -> Result<()> {
@@ -114,7 +121,7 @@ fn in_order(
     let room = catalog.members.last().map_or(0, |m| extent(&m.segment, m.segment.limit()));
     meter.begin(ended.saturating_add(room));
     for (member, end) in catalog.sealed() {
-        check_sealed(member, &end, sb.covered(), report)?;
+        check_sealed(member, &end, sb.covered(), intact, report)?;
         meter.add(extent(&member.segment, end.end));
     }
     check_newest(catalog, sb, report)?;
@@ -134,12 +141,13 @@ fn check_sealed(
     member: &ChainSegment,
     end: &Predecessor,
     covered: Lsn,
+    intact: &mut IntactSegments,
     report: &mut VerifyReport,
 ) -> Result<()> {
     let segment = &member.segment;
     let footer = load_footer(segment, end.end, ReadMode::Pread)?;
     let has_footer = footer.is_some();
-    let scanned = scan_sealed(member, end, covered);
+    let scanned = intact.scan(member, end, covered);
     let mut bad_footer = !has_footer && has_corrupt_footer(segment, end.end)?;
     if let Some(footer) = footer {
         bad_footer = match &scanned {

@@ -9,6 +9,7 @@
 //! passes tell whether a concurrent writer caused them ([`crate::inspect::read_retry`]).
 
 mod check;
+mod intact_segments;
 mod progress;
 mod report;
 
@@ -24,6 +25,7 @@ use crate::wal::observe::recovery_report::Cut;
 use crate::wal::recovery::open_log;
 
 use check::{check, check_under, cuts_now};
+pub(crate) use intact_segments::IntactSegments;
 use progress::Meter;
 pub use progress::VerifyProgress;
 pub use report::{SegmentCheck, Verdict, VerifyReport};
@@ -61,7 +63,7 @@ pub fn verify_on(disk: &Arc<dyn Disk>) -> Result<VerifyReport> {
 /// # Errors
 /// As [`verify`].
 pub fn verify_on_with(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<VerifyReport> {
-    let mut report = check_until_certain(disk, progress)?;
+    let mut report = check_until_certain(disk, &mut IntactSegments::default(), progress)?;
     if report.is_ok() && !report.torn.is_empty() && is_being_written(disk, &report.torn) {
         report.torn.clear();
     }
@@ -69,8 +71,8 @@ pub fn verify_on_with(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)
 }
 
 /// All corruption in the log. A torn tail is not corruption.
-pub(crate) fn damage_on(disk: &Arc<dyn Disk>) -> Result<Vec<Corruption>> {
-    check_until_certain(disk, |_| {}).map(|report| report.problems)
+pub(crate) fn damage_on(disk: &Arc<dyn Disk>, intact: &mut IntactSegments) -> Result<Vec<Corruption>> {
+    check_until_certain(disk, intact, |_| {}).map(|report| report.problems)
 }
 
 /// The corruption that the log would have with this superblock. One pass is enough, because a log
@@ -80,11 +82,21 @@ pub(crate) fn damage_on(disk: &Arc<dyn Disk>) -> Result<Vec<Corruption>> {
 /// As [`verify`].
 #[doc(hidden)]
 pub fn damage_under(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Vec<Corruption>> {
-    check_under(disk, sb, &mut Meter::new(&mut |_| {})).map(|report| report.problems)
+    damage_beyond(disk, sb, IntactSegments::default())
+}
+
+/// Like [`damage_under`], but does not scan the `intact` segments.
+pub(crate) fn damage_beyond(
+    disk: &Arc<dyn Disk>,
+    sb: &Superblock,
+    mut intact: IntactSegments,
+) -> Result<Vec<Corruption>> {
+    check_under(disk, sb, &mut intact, &mut Meter::new(&mut |_| {})).map(|report| report.problems)
 }
 
 fn check_until_certain(
     disk: &Arc<dyn Disk>,
+    intact: &mut IntactSegments,
     mut progress: impl FnMut(VerifyProgress),
 ) -> Result<VerifyReport> {
     let mut meter = Meter::new(&mut progress);
@@ -92,7 +104,7 @@ fn check_until_certain(
         Ok(report) => report.problems.iter().map(Location::of).collect(),
         Err(e) => Location::of_failure(e).into_iter().collect(),
     };
-    match until_certain(disk, || check(disk, &mut meter), places) {
+    match until_certain(disk, || check(disk, intact, &mut meter), places) {
         Outcome::Intact(result) => result,
         Outcome::Faulty(result, certain) => {
             let mut report = result?;

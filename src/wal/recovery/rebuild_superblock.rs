@@ -135,7 +135,9 @@ fn start_of_chain_with(checkpoint: Checkpoint, chain: &[&UnchainedSegment]) -> O
 }
 
 fn is_encrypted(one: &UnchainedSegment) -> bool {
-    SegmentReader::new(Arc::clone(&one.segment), one.end, Decoder::new()).encrypted_heads().next().is_some()
+    let reader = SegmentReader::new(Arc::clone(&one.segment), one.end, Decoder::new());
+    reader.enable_read_ahead();
+    reader.encrypted_heads().next().is_some()
 }
 
 /// Follows the chain as an open would with this superblock. `is_chosen` says whether the operator

@@ -3,7 +3,7 @@
 //! The next valid block after a corrupt one can be found by searching, because each block header
 //! has its own checksum, masked with its LSN.
 
-use super::verify_blocks::{Landmark, search_from};
+use super::verify_blocks::{Landmark, search_range};
 use super::{RecordHead, Segment};
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader};
@@ -68,18 +68,19 @@ impl GoodBlocks {
     pub(crate) fn after(&mut self, from: Lsn, segment: &Segment, limit: Lsn) -> Result<Lsn> {
         let good = match &mut self.0 {
             Some(good) => good,
-            none => none.insert(good_blocks(segment, from)?.into_iter().map(|block| block.lsn).collect()),
+            none => none
+                .insert(good_blocks(segment, from..Lsn::MAX)?.into_iter().map(|block| block.lsn).collect()),
         };
         let next = good.get(good.partition_point(|at| *at <= from)).copied();
         Ok(next.unwrap_or(limit).min(limit))
     }
 }
 
-/// The headers of the valid blocks from `from` on. A partial block's header is as stored, and may
+/// The headers of the valid blocks in `lsns`. A partial block's header is as stored, and may
 /// not cover all records.
-fn good_blocks(segment: &Segment, from: Lsn) -> Result<Vec<BlockHeader>> {
+fn good_blocks(segment: &Segment, lsns: Range<Lsn>) -> Result<Vec<BlockHeader>> {
     let mut good = Vec::new();
-    search_from(&*segment.file, &segment.generation, from, |seen| {
+    search_range(&*segment.file, &segment.generation, lsns, |seen| {
         if let Landmark::Block(header) = seen {
             good.push(header);
         }
@@ -90,10 +91,17 @@ fn good_blocks(segment: &Segment, from: Lsn) -> Result<Vec<BlockHeader>> {
 
 /// The header of the segment's last valid block, even if there is corruption before it.
 pub(crate) fn last_block(segment: &Segment) -> Result<Option<BlockHeader>> {
-    let Some(last) = good_blocks(segment, segment.first_lsn())?.pop() else { return Ok(None) };
-    let grown = segment.any_block_header(last.lsn)?.unwrap_or(last);
-    segment.note_seen(&grown);
-    Ok(Some(grown))
+    // The search goes backwards in steps, so that it does not read the blocks before the last one.
+    const STEP: u64 = 2 << 20;
+    for step in (0..=segment.generation.capacity.min(segment.file_bytes()) / STEP).rev() {
+        let start = segment.first_lsn().plus(step * STEP);
+        if let Some(last) = good_blocks(segment, start..start.plus(STEP))?.pop() {
+            let grown = segment.any_block_header(last.lsn)?.unwrap_or(last);
+            segment.note_seen(&grown);
+            return Ok(Some(grown));
+        }
+    }
+    Ok(None)
 }
 
 /// The end of the segment's last valid block, even if there is corruption before it.
