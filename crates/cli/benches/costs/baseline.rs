@@ -33,6 +33,8 @@ pub(crate) enum Step {
     Store(u64),
     /// Creates this many small files durably: write, sync, rename, and a sync of the directory.
     Files(u64),
+    /// Compresses this many bytes with LZ4, as the archive does.
+    Compress(u64),
     /// Inserts this many keys into a `BTreeMap`.
     Index(u64),
     /// Formats this many lines of a few numbers and a short text.
@@ -76,6 +78,11 @@ impl Baseline {
             Step::WriteEach(records) => self.write(records, records, false, encoding, dir),
             Step::Store(bytes) => store(bytes, dir),
             Step::Files(count) => (0..count).for_each(|number| create_file(number, dir)),
+            Step::Compress(bytes) => {
+                (0..bytes)
+                    .step_by(PIECE)
+                    .for_each(|_| drop(black_box(lz4_flex::block::compress(&self.piece))));
+            }
             Step::Index(keys) => {
                 let mut index = BTreeMap::new();
                 for key in 0..keys {

@@ -11,7 +11,7 @@ use seawall_test_support::process::usage::peak_rss_of_children;
 
 use crate::baseline::Step::{self, Commit, Files, Print, Read, Scan, Seek, Store};
 use crate::logs::Encoding;
-use crate::offline::{ARCHIVED, archive, corrupt_copy, end_job, verify_job, view_job};
+use crate::offline::{ARCHIVED, archive, corrupt_copy, end_job, restore_job, verify_job, view_job};
 use crate::report::Outcome;
 use crate::run::{ALL, Case, GROUPED, Run, case};
 use crate::writes::{copy_job, open_job, rewrite_job};
@@ -87,7 +87,8 @@ pub(crate) const CASES: &[Case] = &[
         on_archive(run, &[Scan(run.bytes), Read(run.records)], "archive verify @")
     }),
     case("seawall archive restore", ARCHIVED, |run| {
-        on_archive(run, &copy_job(run), "archive restore @ NEW --state-empty")
+        let state = if run.groups == 0 { " --state-empty" } else { "" };
+        on_archive(run, &restore_job(run), &format!("archive restore @ NEW{state}"))
     }),
     #[cfg(feature = "import-raft-engine")]
     case("seawall import-raft-engine", "raft", |run| {

@@ -2,7 +2,7 @@
 //!
 //! `cargo bench -p seawall-cli --features import-raft-engine --bench costs -- [WORD...]`
 //!
-//! Each case runs on logs of several kinds, with 50,000 records and with ten times as many. Its
+//! Each case runs on logs of several kinds, with 20,000 records and with ten times as many. Its
 //! baseline does the same job with plain file calls. The benchmark prints a Markdown table and the
 //! worst ratios, and asserts no figure. Only the cases run whose name and kind contain every WORD.
 //! `--records N` sets the smaller size, `--cli PROGRAM` measures another build of the CLI, and

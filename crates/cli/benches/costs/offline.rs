@@ -11,7 +11,7 @@ use seawall::repair::{Choice, Plan};
 use seawall_archive::{Archiver, Directory, Moment};
 use seawall_test_support::raft::conf;
 
-use crate::baseline::Step::{self, Files, Index, Read, Scan, Seek};
+use crate::baseline::Step::{self, Compress, Files, Index, Read, Scan, Seek};
 use crate::logs::{Interface, Layer, Log, payload, raft_options};
 use crate::raft_drivers::applied_log;
 use crate::report::Outcome;
@@ -68,11 +68,11 @@ pub(crate) const CASES: &[Case] = &[
         run.measure(&verify_job(run), || raft::lost_quorum::Survey::of(&disk, &options).unwrap())
     }),
     case("archive: first run", ARCHIVED, |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         let mut archiver = archiver(&log, &run.empty_dir());
-        run.measure(&copy_job(run), || archiver.save().unwrap())
+        run.measure(&[&copy_job(run)[..], &[Compress(run.bytes)]].concat(), || archiver.save().unwrap())
     }),
-    case("archive: 20 runs after one record each", ARCHIVED, |run| small_runs(run, &run.open(&run.copy()))),
+    case("archive: 20 runs after one record each", ARCHIVED, |run| small_runs(run, &run.open_copy())),
     case("archive: 20 runs beside many snapshots", "raft-many", |run| {
         let log = applied_log(run);
         for id in 1..=run.groups / 10 {
@@ -88,7 +88,7 @@ pub(crate) const CASES: &[Case] = &[
     }),
     case("archive: restore", ARCHIVED, |run| {
         let (store, to) = (Directory::open(archive(run)).unwrap(), run.empty_dir());
-        run.measure(&copy_job(run), || seawall_archive::restore(&store, to, Moment::Latest).unwrap())
+        run.measure(&restore_job(run), || seawall_archive::restore(&store, to, Moment::Latest).unwrap())
     }),
 ];
 
@@ -113,14 +113,22 @@ pub(crate) fn verify_job(run: &Run<'_>) -> [Step; 2] {
     [Read(run.records), Index(if run.kind.has_many { run.records } else { 0 })]
 }
 
+/// Copies the log, and checks the records of the copy.
+pub(crate) fn restore_job(run: &Run<'_>) -> Vec<Step> {
+    [&copy_job(run)[..], &[Read(run.records)]].concat()
+}
+
 /// A copy with 16 wrong bytes in the middle of the log's first segment.
 pub(crate) fn corrupt_copy(run: &Run<'_>) -> PathBuf {
     let dir = run.copy();
     let view = LogView::open(&dir).unwrap();
     let segment = view.segments().iter().find(|segment| segment.used_bytes() > 500_000).unwrap();
+    let bytes = std::fs::read(segment.path()).unwrap();
+    let middle = segment.used_bytes() as usize / 2;
+    // A compressed block leaves a part of its range unwritten.
+    let written = middle + bytes[middle..].windows(16).position(|part| !part.contains(&0)).unwrap();
     let file = std::fs::File::options().write(true).open(segment.path()).unwrap();
-    let middle = segment.used_bytes() / 2;
-    std::os::unix::fs::FileExt::write_all_at(&file, &[0xff; 16], middle).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, &[0xff; 16], written as u64).unwrap();
     dir
 }
 
@@ -136,7 +144,7 @@ fn archiver(log: &Log, dir: &Path) -> Archiver {
 pub(crate) fn archive(run: &Run<'_>) -> PathBuf {
     let dir = run.beside("archive");
     if !dir.exists() {
-        archiver(&run.open(&run.copy()), &dir).save().unwrap();
+        archiver(&run.open_copy(), &dir).save().unwrap();
     }
     dir
 }

@@ -20,7 +20,7 @@ use crate::writes::purge_job;
 
 pub(crate) const CASES: &[Case] = &[
     case("ReadyLoop: start, elect and replay", "raft", |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         let read = if run.kind.has_many { Seek(run.records) } else { Read(run.records) };
         let cost = run.cost_of(|| start(raft(&log), run.groups)).1;
         let job = [read, Commit { records: run.groups, syncs: 2 }];
@@ -32,7 +32,7 @@ pub(crate) const CASES: &[Case] = &[
         beside_raft(run, run.groups, || {
             for first in (0..proposals(run)).step_by(BATCH as usize) {
                 (first..first + BATCH).for_each(|n| propose(&mut members[(n % run.groups) as usize], n));
-                let busy = members.iter_mut().skip((first % run.groups) as usize).take(BATCH as usize);
+                let busy = members.iter_mut().skip(first_busy(first, run.groups)).take(BATCH as usize);
                 assert!(ReadyLoop::run_all(&mut Ignore, busy, 0).is_empty());
             }
         })
@@ -107,7 +107,7 @@ fn proposals(run: &Run<'_>) -> u64 {
 
 /// A copy of the log in which every entry is applied.
 pub(crate) fn applied_log(run: &Run<'_>) -> Log {
-    let log = run.open(&run.copy());
+    let log = run.open_copy();
     let mut batch = raft(&log).batch();
     (1..=run.groups).for_each(|id| batch.set_applied(id, run.records / run.groups, 1).unwrap());
     raft(&log).commit(batch).unwrap();
@@ -125,6 +125,11 @@ fn start(log: &RaftLog, groups: u64) -> Vec<Member> {
 
 fn propose((raw, ready_loop): &mut Member, number: u64) {
     ready_loop.propose(raw, Vec::new(), payload(number).to_vec()).unwrap();
+}
+
+/// The first of the groups that get a proposal in the batch that begins with this one.
+fn first_busy(proposal: u64, groups: u64) -> usize {
+    if groups > BATCH { (proposal % groups) as usize } else { 0 }
 }
 
 fn beside_raft(run: &Run<'_>, groups: u64, work: impl FnOnce()) -> Outcome {
@@ -158,7 +163,7 @@ fn raft_in_memory(groups: u64, proposals: u64) {
         for number in first..first + BATCH {
             all[(number % groups) as usize].propose(Vec::new(), payload(number).to_vec()).unwrap();
         }
-        all.iter_mut().skip((first % groups) as usize).take(BATCH as usize).for_each(handle_ready);
+        all.iter_mut().skip(first_busy(first, groups)).take(BATCH as usize).for_each(handle_ready);
     }
 }
 

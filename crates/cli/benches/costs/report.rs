@@ -17,33 +17,37 @@ struct Column {
     name: &'static str,
     of: fn(&Cost) -> u64,
     unit: f64,
-    /// Added to both sides of a ratio, so that a negligible cost has none. A column without a floor
-    /// is only printed: the CPU time includes the calls, and no baseline keeps its data in memory.
-    floor: Option<u64>,
 }
 
 const COLUMNS: [Column; 6] = [
-    Column { name: "CPU ms", of: |cost| cost.cpu_micros, unit: 1e3, floor: Some(1000) },
-    Column { name: "read MB", of: |cost| cost.bytes_read, unit: 1e6, floor: Some(1 << 20) },
-    Column { name: "written MB", of: |cost| cost.bytes_written, unit: 1e6, floor: Some(1 << 20) },
-    Column { name: "calls", of: |cost| cost.calls, unit: 1.0, floor: None },
-    Column { name: "syncs", of: |cost| cost.syncs, unit: 1.0, floor: Some(5) },
-    Column { name: "peak MB", of: |cost| cost.peak_memory, unit: 1e6, floor: None },
+    Column { name: "CPU ms", of: |cost| cost.cpu_micros, unit: 1e3 },
+    Column { name: "read MB", of: |cost| cost.bytes_read, unit: 1e6 },
+    Column { name: "written MB", of: |cost| cost.bytes_written, unit: 1e6 },
+    Column { name: "calls", of: |cost| cost.calls, unit: 1.0 },
+    Column { name: "syncs", of: |cost| cost.syncs, unit: 1.0 },
+    Column { name: "peak MB", of: |cost| cost.peak_memory, unit: 1e6 },
 ];
 
 #[derive(Clone, Copy)]
 struct Ratio {
     value: f64,
-    column: &'static str,
+    of: &'static str,
 }
 
 impl Outcome {
+    /// Both sides of a ratio get about a millisecond's worth added, so that a negligible cost has
+    /// none. The calls are part of the CPU time, and no baseline keeps its data in memory.
     fn worst_ratio(&self) -> Ratio {
-        let ratios = COLUMNS.iter().filter_map(|column| {
-            let floored = |cost| Some(((column.of)(cost) + column.floor?) as f64);
-            Some(Ratio { value: floored(&self.cost)? / floored(&self.baseline)?, column: column.name })
-        });
-        ratios.max_by(|a, b| a.value.total_cmp(&b.value)).unwrap()
+        let ratio = |of, amount: fn(&Cost) -> u64| Ratio {
+            value: amount(&self.cost) as f64 / amount(&self.baseline) as f64,
+            of,
+        };
+        let ratios = [
+            ratio("CPU", |cost| cost.cpu_micros + 1000),
+            ratio("bytes", |cost| cost.bytes_read + cost.bytes_written + 4_000_000),
+            ratio("syncs", |cost| cost.syncs + 5),
+        ];
+        ratios.into_iter().max_by(|a, b| a.value.total_cmp(&b.value)).unwrap()
     }
 }
 
@@ -105,10 +109,7 @@ impl Report {
         for (rank, Row { case, kind, ratio }) in self.0.iter().enumerate() {
             if rank < 10 || ratio.value > LIMIT {
                 let reason = case.reason.unwrap_or_default();
-                println!(
-                    "| {:.1} | {} | {} | {} | {reason} |",
-                    ratio.value, ratio.column, case.name, kind.name
-                );
+                println!("| {:.1} | {} | {} | {} | {reason} |", ratio.value, ratio.of, case.name, kind.name);
             }
         }
     }

@@ -26,6 +26,9 @@ pub(crate) struct Case {
     pub(crate) reason: Option<&'static str>,
 }
 
+/// An id that no case uses.
+const SPARE_GROUP: u64 = 1 << 40;
+
 pub(crate) const ALL: &str = "plain groups streams raft";
 pub(crate) const GROUPED: &str = "groups streams raft";
 pub(crate) const MANY: &str = "groups-many streams-many raft-many";
@@ -60,7 +63,7 @@ pub(crate) fn main() {
             _ => words.push(arg),
         }
     }
-    let records: u64 = argument("--records", 50_000);
+    let records: u64 = argument("--records", 20_000);
     let probe = Probe::new();
     let baseline = Baseline::new(10 * records);
     let mut report = Report::begin(records, probe.counts_all_calls());
@@ -149,6 +152,16 @@ impl<'a> Run<'a> {
 
     pub(crate) fn open_with(&self, options: Options, dir: &Path) -> Log {
         Log::open(self.kind.layer, options, self.groups, dir)
+    }
+
+    /// An open copy that has been written to, so that its next segment is already preallocated.
+    pub(crate) fn open_copy(&self) -> Log {
+        let log = self.open(&self.copy());
+        match self.kind.layer {
+            Layer::Plain => log.write(0..1, 1, Interface::Blocking),
+            _ => log.create(SPARE_GROUP..SPARE_GROUP + 1),
+        }
+        log
     }
 
     /// A new log with the groups, but without records.

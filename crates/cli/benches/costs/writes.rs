@@ -50,7 +50,7 @@ pub(crate) const CASES: &[Case] = &[
         run.measure(&open_job(run), || run.open(&dir))
     }),
     case("close", "plain raft", |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         log.write(run.records..run.records + BATCH, BATCH, Blocking);
         run.measure(&[Files(1)], || log.close())
     }),
@@ -59,7 +59,7 @@ pub(crate) const CASES: &[Case] = &[
         runs_of_a_tool(run, true)
     }),
     case("checkpoint", "plain", |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         let step = (run.records / run.repeats()) as usize;
         let lsns: Vec<_> = log.wal().iter().step_by(step).map(|record| record.unwrap().lsn()).collect();
         run.measure(&[Files(run.repeats())], || {
@@ -67,17 +67,17 @@ pub(crate) const CASES: &[Case] = &[
         })
     }),
     case("create groups in one commit", MANY, |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         let job = [Commit { records: run.groups, syncs: 1 }, Index(run.groups)];
         run.measure(&job, || log.create(run.groups + 1..2 * run.groups + 1))
     }),
     case("create groups one by one", MANY, |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         let ids = run.groups + 1..=run.groups + run.repeats();
         run.measure(&[single_commits(run)], || ids.for_each(|id| log.create(id..id + 1)))
     }),
     case("remove groups one by one", MANY, |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         let remove = |id| match run.kind.layer {
             Layer::Streams => assert!(log.as_streams().0.remove(&format!("stream-{id}")).unwrap()),
             _ => with_groups!(log, |log| log.remove_group(id).unwrap()),
@@ -86,7 +86,7 @@ pub(crate) const CASES: &[Case] = &[
     }),
     case("put, get and scan keys", "groups raft", keys),
     case("set and get consumers' positions", "streams", |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         let (streams, all) = log.as_streams();
         let count = run.records / 50;
         let consumers =
@@ -99,14 +99,14 @@ pub(crate) const CASES: &[Case] = &[
         })
     }),
     case("compact all groups and purge", "groups", |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         run.measure(&purge_job(run), || {
             compact(run, &log);
             log.as_groups().purge().unwrap()
         })
     }),
     case("trim by size", "streams", |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         run.measure(&purge_job(run), || log.as_streams().0.trim(|_| Keep::all().about(1)).unwrap())
     }),
     case("trim nothing, by different ages", "streams", |run| {
@@ -116,14 +116,15 @@ pub(crate) const CASES: &[Case] = &[
         run.measure(&job, || streams.trim(|name| Keep::all().for_at_most(age(name))).unwrap())
     }),
     case("purge with nothing to free, 100 times", GROUPED, |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         let purge = |_| drop(with_groups!(log, |log| log.purge().unwrap()));
         // The first calls relocate what they can.
         (0..100).for_each(purge);
-        run.measure(&[Index(100 * run.segments)], || (0..100).for_each(purge))
+        // A purge decides, and reports, by the live bytes of each group in each segment.
+        run.measure(&[Index(run.groups * run.segments); 100], || (0..100).for_each(purge))
     }),
     case("erase", "groups", |run| {
-        let log = run.open(&run.copy());
+        let log = run.open_copy();
         log.as_groups().remove_group(1).unwrap();
         run.measure(&rewrite_job(run), || log.as_groups().erase().unwrap())
     }),
@@ -169,12 +170,12 @@ fn commit_batches(run: &Run<'_>, options: Options, interface: Interface) -> Outc
 }
 
 fn commit_singly(run: &Run<'_>, interface: Interface) -> Outcome {
-    let log = run.open(&run.copy());
+    let log = run.open_copy();
     run.measure(&[single_commits(run)], || log.write(run.records..run.records + run.repeats(), 1, interface))
 }
 
 fn append_beside_consumers(run: &Run<'_>) -> Outcome {
-    let log = run.open(&run.copy());
+    let log = run.open_copy();
     let all = log.as_streams().1;
     std::thread::scope(|scope| {
         for stream in &all[1..all.len() / 10] {
@@ -202,7 +203,7 @@ fn runs_of_a_tool(run: &Run<'_>, checkpoints: bool) -> Outcome {
 }
 
 fn keys(run: &Run<'_>) -> Outcome {
-    let log = run.open(&run.copy());
+    let log = run.open_copy();
     let count = run.records / 10;
     let scope = |number: u64| KeyScope::Group(number % run.groups + 1);
     let key = |number: u64| scattered(number).to_be_bytes();
