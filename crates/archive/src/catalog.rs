@@ -14,6 +14,7 @@ use crate::layout::manifest::{Lineage, Manifest};
 use crate::layout::restore_point::{POINTS, Point};
 use crate::layout::retention::Retention;
 use crate::layout::sighting::Sighting;
+use crate::layout::snapshot_list::StoredLists;
 use crate::store::Client;
 use crate::time::Seconds;
 
@@ -148,7 +149,7 @@ impl<'a> Catalog<'a> {
             for point in
                 self.timeline(timeline).iter().rev().filter(|p| !p.is_fork_record()).take(MAX_SKIPPED)
             {
-                match tolerate_damage(self.manifest(point))? {
+                match tolerate_damage(self.stored_manifest(point))? {
                     Ok(manifest) => {
                         heads.insert(timeline, manifest);
                         break;
@@ -156,6 +157,11 @@ impl<'a> Catalog<'a> {
                     Err(e) => all_exist &= !e.is_missing(),
                 }
             }
+        }
+        let lists = StoredLists::read(self.client, heads.values().map(|head| &head.contents))?;
+        for head in heads.values_mut() {
+            // A damaged list must not hide a timeline's lineage. `manifest` reports the damage.
+            drop(lists.complete(&mut head.contents));
         }
         self.heads = heads;
         Ok(all_exist)
@@ -242,7 +248,7 @@ impl<'a> Catalog<'a> {
         points.iter().rfind(|point| !point.is_fork_record()).or(points.last())
     }
 
-    /// The newest readable manifest of a timeline.
+    /// The newest readable manifest of a timeline. It has no snapshots if their list is damaged.
     pub(crate) fn head(&self, timeline: u32) -> Option<&Manifest> {
         self.heads.get(&timeline)
     }
@@ -270,6 +276,13 @@ impl<'a> Catalog<'a> {
     }
 
     pub(crate) fn manifest(&self, point: &Point) -> Result<Manifest> {
+        let mut manifest = self.stored_manifest(point)?;
+        StoredLists::read(self.client, [&manifest.contents])?.complete(&mut manifest.contents)?;
+        Ok(manifest)
+    }
+
+    /// Like [`Catalog::manifest`], but may lack the snapshots that are in a list.
+    pub(crate) fn stored_manifest(&self, point: &Point) -> Result<Manifest> {
         if let Some(head) = self
             .heads
             .get(&point.id.timeline)
@@ -298,8 +311,13 @@ impl<'a> Catalog<'a> {
         while !pending.is_empty() {
             let batch = pending.split_off(pending.len().saturating_sub(64));
             let lasts: Vec<&Point> = batch.iter().filter_map(|stretch| stretch.last()).collect();
-            let manifests = self.client.map(&lasts, |point| tolerate_damage(self.manifest(point)))?;
+            let manifests = self.client.map(&lasts, |point| tolerate_damage(self.stored_manifest(point)))?;
+            let lists = StoredLists::read(self.client, manifests.iter().flatten().map(|m| &m.contents))?;
             for (stretch, manifest) in batch.into_iter().zip(manifests) {
+                let manifest = manifest.and_then(|mut manifest| {
+                    lists.complete(&mut manifest.contents)?;
+                    Ok(manifest)
+                });
                 let (rest, last) = stretch.split_at(if manifest.is_ok() { 0 } else { stretch.len() - 1 });
                 visit(last, manifest);
                 pending.extend(Some(rest).filter(|rest| !rest.is_empty()));

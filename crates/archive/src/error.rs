@@ -315,6 +315,8 @@ pub(crate) const MISSING: &str = "missing";
 pub(crate) const CORRUPT: &str = "not what was saved";
 /// The `what` of [`Error::Damaged`] for an object that a working store cannot read.
 pub(crate) const UNREADABLE: &str = "unreadable";
+/// The `what` of [`Error::Damaged`] for a file that its intact parts do not cover.
+pub(crate) const INCOMPLETE: &str = "not complete";
 
 impl Error {
     pub(crate) fn store(op: &'static str, name: &str) -> impl FnOnce(io::Error) -> Error {
@@ -332,6 +334,10 @@ impl Error {
 
     pub(crate) fn is_unreadable(&self) -> bool {
         matches!(self, Error::Damaged { what: UNREADABLE, .. })
+    }
+
+    pub(crate) fn is_incomplete(&self) -> bool {
+        matches!(self, Error::Damaged { what: INCOMPLETE, .. })
     }
 
     /// Whether a part of the log's own files is corrupt or cannot be read.

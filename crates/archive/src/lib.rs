@@ -37,6 +37,7 @@
 //! |---|---|
 //! | A file's key and an offset determine a byte for ever, so writers cannot corrupt each other's parts. | `layout/archived_file_names.rs` |
 //! | A restore point is committed after all its parts, and expires before them. | `writer/` |
+//! | A snapshot list only grows, has one writer, and frees no snapshot while it is damaged. | `layout/snapshot_list.rs`, `writer/file_users.rs` |
 //! | A log writes only to the archive that it knows; an empty store is not a first start. | `writer/attach.rs` |
 //! | The log frees nothing that is not archived, within a limit, even while no archiver exists. | `seawall`: `wal/manager/backlog.rs` |
 //! | A timeline has one writer, and every other copy of the log gets its own. | `writer/attach.rs`, `writer/session.rs` |

@@ -353,6 +353,7 @@ impl<'a> Plan<'a> {
                 segments,
                 side_files,
                 replaced: Vec::new(),
+                snapshot_list: None,
                 released: Vec::new(),
             },
             ..*source

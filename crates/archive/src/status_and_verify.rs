@@ -346,6 +346,8 @@ impl<'a> Survey<'a> {
         catalog.visit(catalog.points(), reading, |points, manifest| {
             let manifest = match manifest {
                 Ok(manifest) => manifest,
+                // Many restore points share a snapshot list, whose damage is one problem.
+                Err(e) if e.is_incomplete() => return drop(problems.insert(e.to_string(), e)),
                 Err(e) => return problems.extend(points.first().map(|point| (point.name(), e))),
             };
             let mut shortfall = |file: &FileRef| {
@@ -403,7 +405,7 @@ impl<'a> Survey<'a> {
             if let Some(previous) = self.catalog.previous(point) {
                 gaps.push(Gap::between(previous, point));
             } else if point.id.timeline > 1
-                && let Ok(first) = tolerate_damage(self.catalog.manifest(point))?
+                && let Ok(first) = tolerate_damage(self.catalog.stored_manifest(point))?
             {
                 gaps.extend(Gap::before_timeline(&self.catalog, &first)?);
             }

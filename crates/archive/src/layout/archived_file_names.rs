@@ -16,7 +16,7 @@ pub(crate) const SEGMENTS: &str = "segments/";
 pub(crate) const SIDE_FILES: &str = "files/";
 
 /// The first `len` bytes of an archived file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FileRef {
     pub(crate) key: String,
     pub(crate) len: u64,

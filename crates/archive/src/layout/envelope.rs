@@ -16,8 +16,9 @@ pub(crate) const WITH_SHRINKING: u32 = 3;
 /// that superblock for corrupt.
 pub(crate) const WITH_CHECKPOINT: u32 = 4;
 
-/// The layout of a manifest whose checkpoint may record where the replay begins.
-pub(crate) const WITH_REPLAY_START: u32 = 5;
+/// The layout of a manifest whose checkpoint may record where the replay begins, or that names a
+/// snapshot list.
+pub(crate) const NEWEST: u32 = 5;
 
 const MAGIC: &str = "seawall archive ";
 
@@ -43,7 +44,7 @@ pub(crate) fn decode<T>(
     // The checksum is checked before the version. Later archive formats keep the same checksum
     // line, so a flipped bit in the version is not taken for an upgrade.
     let (found, body) = open(bytes).ok_or_else(corrupt)?;
-    if found > WITH_REPLAY_START {
+    if found > NEWEST {
         return Err(Error::NewerLayout { name: name.to_owned() });
     }
     let mut lines = Lines(body);
@@ -63,6 +64,14 @@ fn open(bytes: &[u8]) -> Option<(u32, &str)> {
 pub(crate) struct Lines<'a>(&'a str);
 
 impl<'a> Lines<'a> {
+    pub(crate) fn new(text: &'a str) -> Self {
+        Lines(text)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Consumes the next line if it has this key, and returns the rest of that line.
     pub(crate) fn take(&mut self, key: &str) -> Option<&'a str> {
         let (value, rest) = self.0.strip_prefix(key)?.strip_prefix(' ')?.split_once('\n')?;

@@ -1,6 +1,6 @@
 //! Manifests: the files that make up a restore point.
 //!
-//! A manifest is self-contained. It also names the files that were needed since the previous
+//! A manifest depends on no other. It also names the files that were needed since the previous
 //! restore point, so only a restore for an older state of the application reads a second
 //! manifest.
 
@@ -12,7 +12,7 @@ use seawall::format::superblock::Superblock;
 use seawall::format::{DATA_START, PAGE, crc32, trim_zeros};
 
 use super::archived_file_names::FileRef;
-use super::envelope::{self, LAYOUT, Lines, WITH_CHECKPOINT, WITH_REPLAY_START, WITH_SHRINKING};
+use super::envelope::{self, LAYOUT, Lines, NEWEST, WITH_CHECKPOINT, WITH_SHRINKING};
 use super::identity_and_claims::MAX_NUMBER;
 use super::restore_point::{Point, PointId};
 use crate::error::Result;
@@ -31,6 +31,9 @@ pub(crate) struct Contents {
     /// Segments that were released since the previous restore point, and the originals of those
     /// that were shrunk, oldest first.
     pub(crate) released: Vec<FileRef>,
+    /// The [list](super::snapshot_list) that stores `side_files` and `replaced`, if the manifest
+    /// does not. It is no file of the log.
+    pub(crate) snapshot_list: Option<FileRef>,
 }
 
 /// A restore point's last block that has records. Crash recovery may move it to another file, so it
@@ -85,6 +88,15 @@ pub(crate) struct Manifest {
 }
 
 impl Contents {
+    /// The snapshot list, as long as its snapshots are unknown. A list is never empty.
+    pub(crate) fn unread_list(&self) -> Option<&FileRef> {
+        if self.side_files.is_empty() && self.replaced.is_empty() {
+            self.snapshot_list.as_ref()
+        } else {
+            None
+        }
+    }
+
     /// The files that the restore point itself needs.
     pub(crate) fn current(&self) -> impl Iterator<Item = &FileRef> + Clone {
         self.segments.iter().chain(&self.side_files)
@@ -169,12 +181,14 @@ impl Contents {
     }
 
     fn encode_files(&self) -> String {
-        let lists = [
-            ("segment", &self.segments),
-            ("beside", &self.side_files),
-            ("earlier", &self.replaced),
-            ("released", &self.released),
-        ];
+        let mut lists = vec![("segment", self.segments.as_slice())];
+        if self.snapshot_list.is_some() {
+            lists.push(("list", self.snapshot_list.as_slice()));
+        } else {
+            lists.push(("beside", &self.side_files));
+            lists.push(("earlier", &self.replaced));
+        }
+        lists.push(("released", &self.released));
         let lines = lists.into_iter().flat_map(|(word, files)| files.iter().map(move |file| (word, file)));
         lines.map(|(word, file)| format!("{word} {} {}\n", file.key, file.len)).collect()
     }
@@ -195,13 +209,20 @@ impl Contents {
         let mut files = |word: &str, parse: fn(&str) -> Option<FileRef>| -> Option<Vec<FileRef>> {
             std::iter::from_fn(|| lines.take(word)).map(parse).collect()
         };
-        Some(Contents {
+        let segments = files("segment", FileRef::parse_segment)?;
+        let mut lists = files("list", FileRef::parse_side_file)?;
+        let contents = Contents {
             superblock: Superblock::decode(&page).ok()?,
-            segments: files("segment", FileRef::parse_segment)?,
+            segments,
             side_files: files("beside", FileRef::parse_side_file)?,
             replaced: files("earlier", FileRef::parse_side_file)?,
             released: files("released", FileRef::parse_segment)?,
-        })
+            snapshot_list: lists.pop(),
+        };
+        if !lists.is_empty() || contents.snapshot_list.as_ref() != contents.unread_list() {
+            return None;
+        }
+        Some(contents)
     }
 }
 
@@ -227,7 +248,8 @@ impl Manifest {
             format!("tail {} {} {fingerprint} {last_digest}\n", start.get(), end.get())
         });
         let layout = match self.contents.superblock.version {
-            seawall::format::WITH_REPLAY_START.. => WITH_REPLAY_START,
+            _ if self.contents.snapshot_list.is_some() => NEWEST,
+            seawall::format::WITH_REPLAY_START.. => NEWEST,
             seawall::format::WITH_CHECKPOINT => WITH_CHECKPOINT,
             seawall::format::WITH_SHRINKING => WITH_SHRINKING,
             _ => LAYOUT,
@@ -246,7 +268,8 @@ impl Manifest {
         )
     }
 
-    /// Decodes the manifest of `point`. A manifest that was copied to another name is corrupt.
+    /// Decodes the manifest of `point`, without reading its snapshot list. A manifest that was
+    /// copied to another name is corrupt.
     pub(crate) fn decode(point: &Point, bytes: &[u8]) -> Result<Manifest> {
         let name = point.name();
         envelope::decode(&name, bytes, LAYOUT, |lines| Manifest::parse(lines).filter(|m| m.point == *point))
@@ -310,6 +333,7 @@ mod tests {
                 side_files: vec![FileRef::side_file("snapshots", "a.snap", 9, 100)],
                 replaced: vec![FileRef::side_file("snapshots", "b.snap", 9, 0)],
                 released: vec![segment(1)],
+                snapshot_list: None,
             },
         };
         let bytes = manifest.encode();

@@ -12,6 +12,7 @@ pub(crate) mod parts;
 pub(crate) mod restore_point;
 pub(crate) mod retention;
 pub(crate) mod sighting;
+pub(crate) mod snapshot_list;
 
 /// The objects that sort last in the two prefixes of manifests.
 pub(crate) const SENTINELS: [&str; 2] = [identity_and_claims::IDENTITY, legacy::GUARD];

@@ -9,7 +9,7 @@ use seawall::format::crc32;
 
 use super::archived_file_names::{FileRef, SEGMENTS, SIDE_FILES};
 use super::compression::{compress, decompress};
-use crate::error::{CORRUPT, Error, Result};
+use crate::error::{CORRUPT, Error, INCOMPLETE, Result};
 use crate::store::Client;
 
 /// The most bytes of a file that one compressed part holds.
@@ -227,7 +227,7 @@ impl Parts {
 }
 
 pub(crate) fn incomplete(key: &str) -> Error {
-    Error::damaged(key, "not complete")
+    Error::damaged(key, INCOMPLETE)
 }
 
 /// Chooses the fewest parts that cover the longest prefix of a file. Parts overlap after a merge,

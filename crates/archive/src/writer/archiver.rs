@@ -82,9 +82,9 @@ const MANUAL_LEASE: RangeInclusive<Seconds> = Seconds::new(600)..=Seconds::DAY;
 /// A run makes about a dozen requests, and more if much has changed. Their number does not grow
 /// with the archive's age, except for two listings: of the restore points once an hour, and of the
 /// archivers' hourly claims in every run. With [`Archiver::keep_for`], it also lists all objects
-/// once a day, and reads the manifests after a restart. A manifest names all live segments and
-/// snapshots, at about a hundred bytes each, so with ten thousand Raft groups, run the archiver
-/// every few minutes rather than every second.
+/// once a day, and reads the manifests after a restart. A manifest names all live segments, at
+/// about a hundred bytes each. Of many Raft snapshots, an archiver's first run names all, and later
+/// runs only those that have changed.
 ///
 /// The archiver has no limit on its bandwidth. If you need one, implement [`Store`] around your
 /// store, and delay `put`.
@@ -361,6 +361,7 @@ impl Archiver {
                 side_files: Vec::new(),
                 replaced: Vec::new(),
                 released: Vec::new(),
+                snapshot_list: None,
             },
             end: capture.end_lsn(),
             now_ms,
@@ -406,9 +407,9 @@ impl Archiver {
             session.promise(client, age.into())?;
         }
         let previous = session.previous();
-        let linked = self.upload(client, previous, &mut captured, depth);
-        let bytes = self.uploader.take_stored();
-        let linked = linked?;
+        // The bytes of a failed run do not count.
+        self.uploader.take_stored();
+        let linked = self.upload(client, previous, &mut captured, depth)?;
         let Captured { contents, end, now_ms, recent_batches, has_side_files, .. } = captured;
         let base = previous.map_or(Lsn::ZERO, |previous| previous.base);
         let batches = BatchBoundaries::of(&recent_batches, base..end).filter(|_| linked.has_shared_block);
@@ -417,7 +418,9 @@ impl Archiver {
             None => (elapsed(previous, now_ms) * 3).clamp(*MANUAL_LEASE.start(), *MANUAL_LEASE.end()),
         };
         let is_raft = has_side_files || self.has_snapshot_directory == Some(true);
-        let gap = session.commit(client, Draft { contents, linked, batches, end, now_ms, lease, is_raft })?;
+        let draft = Draft { contents, linked, batches, end, now_ms, lease, is_raft };
+        let gap = session.commit(client, &mut self.uploader, draft)?;
+        let bytes = self.uploader.take_stored();
         self.last_gap = gap.or(self.last_gap);
         // The store's volume may have been unmounted while the run was writing to it.
         if !session.has_identity(client)? {
@@ -448,14 +451,17 @@ impl Archiver {
         uploader.remember(side_files.iter().chain(&earlier));
         let segments: Vec<FileRef> =
             contents.segments.iter().map(|file| uploader.archived_as(file)).collect();
+        let list = uploader.snapshot_list();
         let survey = Survey {
-            files: &segments.iter().chain(&side_files).chain(&earlier).collect::<Vec<_>>(),
+            files: &segments.iter().chain(&side_files).chain(&earlier).chain(&list).collect::<Vec<_>>(),
             segments: segments.len(),
             depth,
             elapsed: elapsed(previous, captured.now_ms),
             has_changed: previous.is_none_or(|previous| previous.manifest.point.end != captured.end),
         };
         uploader.inventory().survey(client, survey)?;
+        // An idle run appends nothing to the list, but repairs it.
+        uploader.upload_snapshot_list(client)?;
         contents.side_files = uploader.side_files(client, holds, side_files)?;
         contents.replaced = uploader.side_files(client, holds, earlier)?;
         let lacks_snapshots =

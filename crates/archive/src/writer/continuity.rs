@@ -1,6 +1,8 @@
 //! Relates a [`Capture`], the state of the log that a run archives, to the previous restore point:
 //! whether the log continues it, and which states between the two can be restored.
 
+use std::collections::BTreeSet;
+
 use seawall::format::DATA_START;
 use seawall::{Capture, CapturedBlock, Lsn};
 
@@ -127,10 +129,13 @@ pub(super) fn link(
     snapshots_since: Option<Lsn>,
 ) -> Result<Linked> {
     let before = previous.map(|previous| &previous.manifest);
+    let archived = before.map_or(&[][..], |before| &before.contents.side_files);
+    // A snapshot list does not keep the order.
     let has_same_snapshots = contents.replaced.is_empty()
-        && contents.side_files == before.map_or(&[][..], |before| &before.contents.side_files);
-    let has_all_snapshots = has_same_snapshots
-        || previous.zip(snapshots_since).is_some_and(|(previous, since)| since <= previous.base);
+        && BTreeSet::from_iter(&contents.side_files) == BTreeSet::from_iter(archived);
+    let has_retained = previous.zip(snapshots_since).is_some_and(|(previous, since)| since <= previous.base);
+    let knows_archived = before.is_none_or(|before| before.contents.unread_list().is_none());
+    let has_all_snapshots = knows_archived && (has_same_snapshots || has_retained);
     let is_linked = contents.link_to(before.map(|before| &before.contents), |_| first_pages(capture))?;
     let mut link = match (is_linked, has_all_snapshots) {
         (false, _) => Link::Gap,

@@ -15,8 +15,8 @@ pub(super) struct FileUsers {
     last_users: BTreeMap<String, BTreeMap<u32, PointId>>,
     /// For each timeline, the last restore point that `last_users` reflects.
     indexed: BTreeMap<u32, PointId>,
-    /// The restore points whose manifests could not be read. Unlike a corrupt one, such a manifest
-    /// may be readable later, so its files must stay.
+    /// The restore points whose manifests or snapshot lists could not be read. Unlike a corrupt
+    /// manifest, these may be readable later, so their files must stay.
     unreadable: BTreeSet<PointId>,
 }
 
@@ -33,13 +33,15 @@ impl FileUsers {
         catalog.visit(&new, Reading::OnePerFileSet, |points, manifest| match manifest {
             Ok(manifest) => {
                 let id = manifest.point.id;
-                for file in manifest.contents.all() {
+                for file in manifest.contents.all().chain(&manifest.contents.snapshot_list) {
                     let last =
                         self.last_users.entry(file.key.clone()).or_default().entry(id.timeline).or_default();
                     *last = id.max(*last);
                 }
             }
-            Err(e) if e.is_unreadable() => unreadable.extend(points.iter().map(|point| point.id)),
+            Err(e) if e.is_unreadable() || e.is_incomplete() => {
+                unreadable.extend(points.iter().map(|point| point.id))
+            }
             Err(e) => all_exist &= !e.is_missing(),
         })?;
         if all_exist {

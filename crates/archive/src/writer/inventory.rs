@@ -36,7 +36,7 @@ pub(super) enum Depth {
 /// The files of one run, and what has happened since the last one.
 #[derive(Clone, Copy)]
 pub(super) struct Survey<'a> {
-    /// The segments, oldest first, and then the snapshots.
+    /// The segments, oldest first, and then the snapshots and their list.
     pub(super) files: &'a [&'a FileRef],
     pub(super) segments: usize,
     pub(super) depth: Depth,

@@ -6,6 +6,7 @@
 use seawall::Lsn;
 
 use super::continuity::{Linked, Previous};
+use super::uploader::Uploader;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::gap::Gap;
@@ -191,7 +192,12 @@ impl Session {
 
     /// Writes the manifest of a new restore point, or, if the log is unchanged, a *heartbeat*: the
     /// previous manifest with a later `until`. Returns the gap before a new restore point, if any.
-    pub(super) fn commit(&mut self, client: Client<'_>, mut draft: Draft) -> Result<Option<Gap>> {
+    pub(super) fn commit(
+        &mut self,
+        client: Client<'_>,
+        uploader: &mut Uploader,
+        mut draft: Draft,
+    ) -> Result<Option<Gap>> {
         if !self.holds_claim(client, draft.now_ms.to_seconds())? {
             return Err(Error::Fenced { timeline: self.id.timeline });
         }
@@ -216,6 +222,7 @@ impl Session {
                 (Manifest { point, ..head.clone() }, Some(head.point.name()))
             }
             None => {
+                draft.contents.snapshot_list = uploader.extend_snapshot_list(client, &draft.contents)?;
                 let batches = draft.batches.take();
                 let manifest = self.next_manifest(draft);
                 batches.map_or(Ok(()), |batches| batches.write(client, manifest.point.id))?;

@@ -19,8 +19,10 @@ use super::holds::Holds;
 use super::inventory::Inventory;
 use crate::error::{Error, Result};
 use crate::layout::archived_file_names::FileRef;
+use crate::layout::manifest::Contents;
 use crate::layout::parts::{Encoding, MAX_PART, Part};
 use crate::layout::restore_point::PointId;
+use crate::layout::snapshot_list::SnapshotList;
 use crate::store::Client;
 
 /// The minimum and the initial limit on the stored size of a part. The limit adapts to the
@@ -32,7 +34,7 @@ const FIRST_PART_SIZE: u64 = 1 << 20;
 /// is taken to have timed out, and is retried with a smaller part.
 const QUICK: Duration = Duration::from_secs(5);
 
-/// When a segment ends in this many small parts, they are uploaded once more, as one part together
+/// When a file ends in this many small parts, they are uploaded once more, as one part together
 /// with the new data. No byte is merged twice.
 const MERGE_AFTER: usize = 15;
 const SMALL_PART: u64 = 64 << 10;
@@ -44,6 +46,7 @@ pub(super) struct Uploader {
     side_files: BTreeMap<String, FileRef>,
     /// The copies of the corrupt segments that this session has found, by the segments' keys.
     salvaged: BTreeMap<String, FileRef>,
+    snapshot_list: Option<SnapshotList>,
     timeline: u32,
     part_size: u64,
     /// The number of bytes stored since [`Uploader::take_stored`].
@@ -58,6 +61,7 @@ impl Uploader {
             inventory: Inventory::default(),
             side_files: BTreeMap::new(),
             salvaged: BTreeMap::new(),
+            snapshot_list: None,
             timeline: 0,
             part_size: FIRST_PART_SIZE,
             stored: 0,
@@ -146,12 +150,36 @@ impl Uploader {
         Ok(stored)
     }
 
+    pub(super) fn snapshot_list(&self) -> Option<FileRef> {
+        self.snapshot_list.as_ref().map(SnapshotList::file)
+    }
+
+    /// Stores the snapshots of a new restore point in a list, if they need one, and returns it.
+    pub(super) fn extend_snapshot_list(
+        &mut self,
+        client: Client<'_>,
+        contents: &Contents,
+    ) -> Result<Option<FileRef>> {
+        self.snapshot_list = SnapshotList::continued(self.snapshot_list.take(), contents);
+        self.upload_snapshot_list(client)?;
+        Ok(self.snapshot_list())
+    }
+
+    /// Uploads what the store lacks of the snapshot list.
+    pub(super) fn upload_snapshot_list(&mut self, client: Client<'_>) -> Result<()> {
+        let Some(list) = self.snapshot_list.take() else { return Ok(()) };
+        let uploaded = self.growing_file(client, &list.file(), |from| Ok(list.bytes_from(from).to_vec()));
+        self.snapshot_list = Some(list);
+        uploaded
+    }
+
     /// Uploads what the store lacks of `file`, the oldest segment in `holds`. Returns its copy in
     /// the archive.
     pub(super) fn segment(&mut self, client: Client<'_>, holds: &Holds, file: &FileRef) -> Result<FileRef> {
         let mut defect = None;
         if !self.salvaged.contains_key(&file.key) {
-            let e = match self.intact_segment(client, holds, file) {
+            let read = |from| holds.with_segment(|segment| segment.read(from, MAX_PART));
+            let e = match self.growing_file(client, file, read) {
                 Err(e) if e.is_defect_of_log() => e,
                 uploaded => return uploaded.map(|()| file.clone()),
             };
@@ -175,11 +203,16 @@ impl Uploader {
         Ok(copy)
     }
 
-    fn intact_segment(&mut self, client: Client<'_>, holds: &Holds, file: &FileRef) -> Result<()> {
-        let read = |from| holds.with_segment(|segment| segment.read(from, MAX_PART));
+    /// Uploads what the store lacks of a segment or a snapshot list, and merges its small parts.
+    fn growing_file(
+        &mut self,
+        client: Client<'_>,
+        file: &FileRef,
+        read: impl Fn(u64) -> Result<Vec<u8>>,
+    ) -> Result<()> {
         let small = self.mergeable(file);
         let Some(oldest) = small.last() else { return self.fill(client, file, read) };
-        match self.upload(client, &file.key, oldest.from..file.len, Encoding::Merged, read) {
+        match self.upload(client, &file.key, oldest.from..file.len, Encoding::Merged, &read) {
             // A merge reads old records again, which the archive has intact.
             Err(e) if e.is_defect_of_log() => return self.fill(client, file, read),
             merged => merged?,
@@ -191,7 +224,7 @@ impl Uploader {
         Ok(())
     }
 
-    /// The small parts at the end of a segment that has grown, newest first. Empty if there are
+    /// The small parts at the end of a file that has grown, newest first. Empty if there are
     /// fewer than [`MERGE_AFTER`].
     fn mergeable(&self, file: &FileRef) -> Vec<Part> {
         let mut chain = self.inventory.parts().chain(&file.key);

@@ -2,7 +2,8 @@
 //!
 //! The oracle: every second that `status` reports restores to exactly what the log held then, every
 //! other second is refused, and the data of a successful `save` can be restored.
-//! `operations` is a second search, over days, for retention, liveness and space.
+//! `operations` is a second search, over days, for retention, liveness and space. `snapshots` is a
+//! third, for logs with many snapshots.
 //!
 //! `SEAWALL_TRACE` prints the actions.
 
@@ -18,8 +19,12 @@ mod lost_claims;
 mod mutants;
 mod node;
 mod operations;
+mod snapshots;
 mod store;
 mod truth;
+#[allow(dead_code)]
+#[path = "../scenarios/with_snapshots.rs"]
+mod with_snapshots;
 mod world;
 
 use operations::{Action, Operations};
@@ -49,6 +54,11 @@ fn nothing_recent_is_lost_among_many_timelines() {
     let passed_over = [54_048_309_001_195, 3_700_914_402_000_649];
     let known = (0..10).chain([late_return, rival_claim]).chain(passed_over);
     search(known, 4, |seed, tally| Operations::run(seed, Some(&actions), tally));
+}
+
+#[test]
+fn every_restore_point_keeps_its_snapshots() {
+    search(0..12, 9, snapshots::run);
 }
 
 /// Runs `history` for the `known` seeds and for new ones. At least this many `kinds` of events must

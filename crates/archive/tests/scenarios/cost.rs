@@ -6,7 +6,7 @@ use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use seawall::io::sim::{Rng, SimDisk};
-use seawall::{Compression, Wal};
+use seawall::{Compression, Source as _, Wal};
 use seawall_archive::{Archiver, Moment, restore, status};
 
 use crate::with_snapshots::WithSnapshots;
@@ -134,4 +134,38 @@ fn a_run_lists_only_its_own_snapshots() {
     let lists = count(&world, "list");
     Archiver::new(&log, world.store.clone()).save().unwrap();
     assert!(lists().0 <= 20, "{} LIST requests after a restart", lists().0);
+}
+
+#[test]
+fn a_run_writes_in_proportion_to_the_snapshots_that_changed() {
+    let world = World::new();
+    let log = WithSnapshots::new(open(&world, Compression::Never));
+    let mut archiver = Archiver::new(&log, world.store.clone());
+    // The second restore point also names the 1,000 snapshots that it has replaced.
+    for index in 1..=2 {
+        (0..1000).for_each(|group| log.save_snapshot(group, index));
+        archiver.save().unwrap();
+    }
+    let mut second = 0;
+    let mut bytes_of_run = || {
+        let puts = count(&world, "put");
+        second += 1;
+        world.set_clock(second);
+        archiver.save().unwrap();
+        puts().1
+    };
+    let idle = bytes_of_run();
+    log.wal().append(b"entry").unwrap();
+    bytes_of_run();
+    log.wal().append(b"entry").unwrap();
+    let entry = bytes_of_run();
+    let mut snapshots = 0;
+    for group in 0..40 {
+        log.save_snapshot(group, 3);
+        snapshots += bytes_of_run();
+    }
+    let snapshot = snapshots / 40;
+    println!("bytes of a run: idle {idle}, after an entry {entry}, after a snapshot {snapshot}");
+    assert!(idle < 1000 && entry < 1000 && snapshot < 2000);
+    assert!(world.objects("files/lists/").len() < 20, "small parts are merged");
 }

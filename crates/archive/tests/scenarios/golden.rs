@@ -3,7 +3,8 @@
 //! `plain` is the same history in layouts 1 and 2: a record in each of the seconds 1 to 20, saved
 //! every five seconds; then a restore to second 17, and records in the seconds 101 to 106.
 //! `plain/log` is that restored log. `layout-3/shrunk` is from a log with shrunk segments,
-//! and `checkpoint` in layouts 4 and 5 from one that keeps a checkpoint.
+//! and `checkpoint` in layouts 4 and 5 from one that keeps a checkpoint. `layout-5/snapshots` has a
+//! snapshot list.
 
 use std::path::Path;
 
@@ -12,6 +13,7 @@ use seawall::format::superblock::{Checkpoint, Superblock};
 use seawall::groups::{GroupLog, GroupOptions};
 use seawall_archive::{Error, Moment, Plan, StateAge, Store, status, verify};
 
+use crate::with_snapshots::WithSnapshots;
 use crate::world::{World, all, at, replayed, seconds_in};
 
 pub fn copy_tree(from: &Path, to: &Path) {
@@ -109,6 +111,34 @@ fn check_checkpoint(layout: u32, replay_start: fn(Lsn) -> Lsn) {
         Superblock::decode(&page).unwrap().checkpoint,
         Some(Checkpoint::At { lsn: fourth, next: replay_start(fourth) })
     );
+}
+
+/// 17 groups take a snapshot at index 1 in the first second. Group 0 replaces its own in the
+/// seconds 2 and 4, at those indexes. There are restore points at the seconds 1, 2 and 4.
+#[test]
+fn layout_5_has_a_snapshot_list() {
+    let world = golden("layout-5/snapshots");
+    let manifest = world.store.get(world.objects("catalog/points/").last().unwrap()).unwrap();
+    assert!(manifest.starts_with(b"seawall archive 5\n"));
+    assert!(verify(&*world.store, |_| {}).unwrap().is_ok());
+    let restored_snapshots = |moment| {
+        let dir = tempfile::tempdir().unwrap();
+        seawall_archive::restore(&*world.store, dir.path(), moment).unwrap();
+        let files = std::fs::read_dir(dir.path().join("snapshots")).unwrap();
+        files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect::<Vec<_>>()
+    };
+    let has = |names: &[String], group: u64, index: u64| {
+        names.iter().any(|name| name.starts_with(&format!("{group:016x}-{index:016x}-")))
+    };
+    let ends = seawall_archive::moments(&*world.store).unwrap();
+    assert_eq!(ends.len(), 3);
+    for ((end, _), index) in ends.iter().zip([1, 2, 4]) {
+        let names = restored_snapshots(Moment::Below(*end));
+        assert!(has(&names, 0, index) && (1..17).all(|group| has(&names, group, 1)), "{names:?}");
+    }
+    assert_eq!(restored_snapshots(Moment::Latest).len(), 17);
+    // This state lies within the last link, and needs a snapshot that was replaced in it.
+    assert!(has(&restored_snapshots(Moment::At(at(3))), 0, 2));
 }
 
 #[test]
@@ -264,6 +294,27 @@ fn write_golden_checkpoint_archive() {
     let mut archiver = world.archiver(&wal);
     let lsns: Vec<_> = (1..=6).map(|second| world.write(&wal, second)).collect();
     wal.checkpoint(lsns[3]).unwrap();
+    archiver.save().unwrap();
+    let out = std::path::PathBuf::from(std::env::var_os("SEAWALL_GOLDEN").unwrap());
+    copy_tree(&world.dir("archive"), &out.join("archive"));
+}
+
+#[test]
+#[ignore = "run once, with SEAWALL_GOLDEN set to the directory to write"]
+fn write_golden_snapshots_archive() {
+    let world = World::new();
+    let wal = world.open("log");
+    let log = WithSnapshots::new(wal.clone());
+    let mut archiver = seawall_archive::Archiver::new(&log, world.store.clone());
+    world.set_clock(1);
+    (0..17).for_each(|group| log.save_snapshot(group, 1));
+    archiver.save().unwrap();
+    world.set_clock(2);
+    log.save_snapshot(0, 2);
+    archiver.save().unwrap();
+    world.write(&wal, 3);
+    world.set_clock(4);
+    log.save_snapshot(0, 4);
     archiver.save().unwrap();
     let out = std::path::PathBuf::from(std::env::var_os("SEAWALL_GOLDEN").unwrap());
     copy_tree(&world.dir("archive"), &out.join("archive"));

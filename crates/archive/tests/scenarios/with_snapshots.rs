@@ -38,6 +38,11 @@ impl WithSnapshots {
         self.names.lock().unwrap().insert(group, name);
     }
 
+    /// The names of the snapshots that the log refers to, sorted.
+    pub fn names(&self) -> Vec<String> {
+        self.names.lock().unwrap().values().cloned().collect()
+    }
+
     pub fn lose_snapshot(&self, group: u64) {
         self.files.take(&self.names.lock().unwrap()[&group]).unwrap();
     }
@@ -49,7 +54,7 @@ impl Source for WithSnapshots {
     }
 
     fn moment(&self) -> seawall::Result<(Capture, Option<Box<dyn FilesBeside>>)> {
-        let names = self.names.lock().unwrap().values().cloned().collect();
+        let names = self.names();
         Ok((self.wal.capture()?, Some(Box::new(Snapshots { files: self.files.clone(), names }))))
     }
 }
