@@ -202,7 +202,7 @@ fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -
             report.segments.push(segment_check(
                 segment,
                 end,
-                Counts { blocks: found.blocks, records: found.records },
+                Counts::despite_corruption(found.blocks, found.records),
             ));
         }
         Err(e) => return Err(e),
@@ -250,7 +250,7 @@ fn check_unchained(unchained: &UnchainedSegment, sb: &Superblock, report: &mut V
             let proven = in_file.max(own).max(sb.durable);
             let found = walk(segment, previous, unchained.end, None)?;
             found.damage.into_iter().filter(|d| d.lsns.start < proven).for_each(|d| report.add(d));
-            Counts { blocks: found.blocks, records: found.records }
+            Counts::despite_corruption(found.blocks, found.records)
         }
     };
     report
@@ -269,14 +269,14 @@ fn all_damage(
 ) -> Result<Counts> {
     let found = walk(segment, previous, end, Some(witness))?;
     found.damage.into_iter().for_each(|d| report.add(d));
-    Ok(Counts { blocks: found.blocks, records: found.records })
+    Ok(Counts::despite_corruption(found.blocks, found.records))
 }
 
 /// Like [`all_damage`], for a segment that is intact from the checkpoint on.
 fn covered_damage(member: &ChainSegment, end: Lsn, report: &mut VerifyReport) -> Result<Counts> {
     let found = walk(&member.segment, Some(member.header.previous_digest()), end, None)?;
     report.before_checkpoint.extend(found.damage);
-    Ok(Counts { blocks: found.blocks, records: found.records })
+    Ok(Counts::despite_corruption(found.blocks, found.records))
 }
 
 /// The report of a segment without a footer.
@@ -289,5 +289,6 @@ fn segment_check(segment: &Segment, end: Lsn, counts: Counts) -> SegmentCheck {
         blocks: counts.blocks,
         records: counts.records,
         footer: false,
+        max_label_kind: counts.max_label_kind,
     }
 }

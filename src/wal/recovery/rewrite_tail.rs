@@ -260,7 +260,7 @@ impl Rewrite<'_> {
         let checked = check_block(&bytes, &header, identity);
         // Decompress the block, because its record checksums must be masked with the new segment's
         // salt.
-        match checked.and_then(|()| decompress_block(bytes, &header, identity)) {
+        match checked.and_then(|_| decompress_block(bytes, &header, identity)) {
             Ok(bytes) => Ok((bytes, header)),
             Err(damage) => Err(self.from.damage(at, at.plus(damage.at), damage.reason).into()),
         }

@@ -54,6 +54,8 @@ pub(crate) struct Scan {
     pub(crate) digest: u32,
     pub(crate) blocks: u64,
     pub(crate) records: u64,
+    /// No label in the valid blocks has a higher kind.
+    pub(crate) max_label_kind: u8,
     /// The strongest durability evidence in this segment: the highest LSN that it proves durable.
     pub(crate) witness: Option<Witness>,
     /// The last block is a marker block: an empty block that only proves its predecessor durable.
@@ -95,6 +97,7 @@ pub(super) fn scan_from(
         digest: start.digest,
         blocks: 0,
         records: 0,
+        max_label_kind: 0,
         witness: None,
         ends_with_marker: false,
         unproven: VecDeque::new(),
@@ -104,11 +107,14 @@ pub(super) fn scan_from(
     };
     while scan.end < end.unwrap_or(segment.limit()) {
         let next = match ahead.take(scan.end, scan.digest)? {
-            Some(VerifiedBlock { header, digest }) => Ok(ValidBlock { header, digest, corrupt: None }),
+            Some(VerifiedBlock { header, digest, max_label_kind }) => {
+                Ok(ValidBlock { header, digest, max_label_kind, corrupt: None })
+            }
             None => next_block(&mut window, segment, scan.end, scan.digest, replaceable).map_err(io)?,
         };
         match next {
-            Ok(ValidBlock { header, digest, corrupt }) => {
+            Ok(ValidBlock { header, digest, max_label_kind, corrupt }) => {
+                scan.max_label_kind = scan.max_label_kind.max(max_label_kind);
                 scan.corrupt.extend(corrupt);
                 segment.note_seen(&header);
                 scan.accept(&header, digest, segment.generation.block_align);
@@ -173,6 +179,7 @@ impl Scan {
 struct ValidBlock {
     header: BlockHeader,
     digest: u32,
+    max_label_kind: u8,
     corrupt: Option<CorruptBlock>,
 }
 
@@ -200,7 +207,8 @@ fn next_block(
     }
     let read = bytes.len() as u64;
     let mut corrupt = None;
-    if let Err(damage) = check_block(bytes, &header, &segment.identity) {
+    let checked = check_block(bytes, &header, &segment.identity);
+    if let Err(damage) = checked {
         corrupt = replaceable.and_then(|replaceable| replaceable.accept(bytes, &header, &segment.identity));
         if corrupt.is_none() {
             return Ok(Err(Stop::Torn(damage)));
@@ -209,7 +217,7 @@ fn next_block(
     if read < header.padded_len(segment.generation.block_align) {
         return torn(read, CorruptionReason::ShortFile);
     }
-    Ok(Ok(ValidBlock { header, digest, corrupt }))
+    Ok(Ok(ValidBlock { header, digest, max_label_kind: checked.unwrap_or(u8::MAX), corrupt }))
 }
 
 /// Searches the file after the point where the scan stopped: for blocks and a footer that prove an

@@ -46,15 +46,22 @@ pub(crate) struct TailScan {
 pub(crate) struct Counts {
     pub(crate) blocks: u64,
     pub(crate) records: u64,
+    /// No label has a higher kind.
+    pub(crate) max_label_kind: u8,
 }
 
 impl Counts {
+    /// The counts of a segment in which corruption may hide any record.
+    pub(crate) fn despite_corruption(blocks: u64, records: u64) -> Counts {
+        Counts { blocks, records, max_label_kind: u8::MAX }
+    }
+
     /// `None` if the scan has skipped corruption that the checkpoint covers.
     fn of(scan: &Scan) -> Option<Counts> {
         if scan.is_partial {
             return None;
         }
-        Some(Counts { blocks: scan.blocks, records: scan.records })
+        Some(Counts { blocks: scan.blocks, records: scan.records, max_label_kind: scan.max_label_kind })
     }
 }
 

@@ -34,6 +34,7 @@ const STRETCHES_PER_CORE: u64 = 4;
 pub(super) struct VerifiedBlock {
     pub(super) header: BlockHeader,
     pub(super) digest: u32,
+    pub(super) max_label_kind: u8,
 }
 
 pub(super) struct VerifyAhead<'a> {
@@ -101,10 +102,13 @@ impl<'a> VerifyAhead<'a> {
                     let len = header.padded_len(generation.block_align);
                     // A partial block may still grow.
                     let is_complete = header.kind != BlockKind::Partial && bytes.len() as u64 == len;
-                    if !is_complete || check_block(bytes, &header, &self.segment.identity).is_err() {
+                    if !is_complete {
                         break;
                     }
-                    blocks.push(VerifiedBlock { header, digest });
+                    let Ok(max_label_kind) = check_block(bytes, &header, &self.segment.identity) else {
+                        break;
+                    };
+                    blocks.push(VerifiedBlock { header, digest, max_label_kind });
                     at = at.plus(len);
                 }
                 // The stretch begins inside a block.

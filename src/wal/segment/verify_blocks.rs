@@ -134,12 +134,12 @@ pub(crate) struct BlockCorruption {
 }
 
 /// Verifies a whole block: the header and payload of every record, and all padding that must be
-/// zero.
+/// zero. Returns the highest kind among the records' labels, or 0.
 pub(crate) fn check_block(
     bytes: &[u8],
     header: &BlockHeader,
     identity: &Identity,
-) -> std::result::Result<(), BlockCorruption> {
+) -> std::result::Result<u8, BlockCorruption> {
     if bytes.len() < BLOCK_HEADER + header.body_len as usize {
         return Err(BlockCorruption { at: bytes.len() as u64, reason: CorruptionReason::ShortFile });
     }
@@ -152,11 +152,16 @@ pub(crate) fn check_block(
         bytes
     };
     let mut first = None;
-    let behind = examine_block(bytes, header, identity, |_, _, damage| {
+    let mut max_label_kind = 0;
+    let behind = examine_block(bytes, header, identity, |_, record, damage| {
+        if let Some(label) = record.label {
+            max_label_kind = max_label_kind.max(label.kind);
+        }
         first = damage;
         first.is_none()
     });
-    first.map_or(behind, Err)
+    first.map_or(behind, Err)?;
+    Ok(max_label_kind)
 }
 
 /// The independently compressed pieces of a block, if the block is compressed.
