@@ -136,15 +136,16 @@ impl Survey {
             (groups, _) => groups?,
         };
         let directory = replica_state::Directory(fingerprint_of(&**disk)?);
+        let is_surveyed = |id: &u64| only.as_ref().is_none_or(|only| only.contains(id));
+        let surveyed: Vec<_> = groups.contents().filter(|(id, _)| is_surveyed(id)).collect();
+        let changes = replica_state::ConfChanges::read(&view, &surveyed)?;
         let mut replicas = BTreeMap::new();
-        for (id, contents) in groups.contents() {
-            if only.as_ref().is_none_or(|only| only.contains(&id)) {
-                if let (None, Some(node)) = (view.owner(), node) {
-                    check_member(id, contents, node)?;
-                }
-                let member = node.or(stored_member(id, contents)?);
-                replicas.insert(id, Replica::of(id, contents, &view, member, directory)?);
+        for (id, contents) in surveyed {
+            if let (None, Some(node)) = (view.owner(), node) {
+                check_member(id, contents, node)?;
             }
+            let member = node.or(stored_member(id, contents)?);
+            replicas.insert(id, Replica::of(id, contents, &changes, &view, member, directory)?);
         }
         Ok(Survey { disk: Arc::clone(disk), options: options.clone(), view, groups, node, only, replicas })
     }

@@ -1,5 +1,7 @@
 //! `Replica`: the on-disk state of one replica, as input to a recovery.
 
+use std::collections::BTreeMap;
+
 use ::raft::eraftpb::{ConfState, Entry, EntryType};
 
 use super::directory_binding::DirectoryFingerprint;
@@ -63,6 +65,7 @@ impl Replica {
     pub(super) fn of(
         group: u64,
         contents: &GroupContents,
+        conf_changes: &ConfChanges,
         view: &LogView,
         node: Option<u64>,
         directory: Directory,
@@ -73,9 +76,6 @@ impl Replica {
         {
             return Err(Error::UnusableConfState { group, index: state.conf_state_index, why }.into());
         }
-        // As in `GroupStorage::start_from`: changes up to the applied index are already in the
-        // stored ConfState.
-        let first = state.conf_state_index.max(state.applied).saturating_add(1).max(state.first_index);
         let mut members = Members::of(&state.conf_state).map_err(|_| Error::UnusableConfState {
             group,
             index: state.conf_state_index,
@@ -83,19 +83,17 @@ impl Replica {
         })?;
         let mut committed = members.state();
         let mut changes = Vec::new();
-        let mut segments = Segments { of: view.segments(), newest: None };
-        for index in first..=state.last_index {
-            let Some(lsn) = contents.lsn(index) else { continue };
-            let Some(change) = segments.conf_change(group, index, lsn)? else { continue };
-            members.apply(&change);
-            changes.push(index);
-            if index <= state.commit {
+        for change in conf_changes.of_group(group) {
+            members.apply(change);
+            changes.push(change.index);
+            if change.index <= state.commit {
                 committed = members.state();
             }
         }
         let members = members.state();
         let mut replicated = (state.last_term, state.last_index);
         if state.forced_conf.as_ref().is_some_and(|forced| forced.index == state.last_index) {
+            let mut segments = Segments { of: view.segments(), newest: None };
             replicated = segments.last_replicated(group, contents, state.last_index)?.unwrap_or(replicated);
         }
         Ok(Replica {
@@ -173,6 +171,46 @@ impl Replica {
     #[doc(hidden)]
     pub fn replicated_progress(&self) -> (u64, u64) {
         self.replicated
+    }
+}
+
+/// The configuration changes that follow the stored configurations of some groups, by group and
+/// index.
+pub(super) struct ConfChanges(BTreeMap<(u64, u64), Entry>);
+
+impl ConfChanges {
+    /// Reads in the log's order. Group by group, each group would read the same blocks again.
+    pub(super) fn read(view: &LogView, groups: &[(u64, &GroupContents)]) -> Result<ConfChanges, Error> {
+        struct Unapplied {
+            lsn: Lsn,
+            group: u64,
+            index: u64,
+        }
+        let mut entries = Vec::new();
+        for &(group, contents) in groups {
+            let state = Recovered::of(contents);
+            // As in `GroupStorage::start_from`: changes up to the applied index are already in the
+            // stored ConfState.
+            let first = state.conf_state_index.max(state.applied).saturating_add(1).max(state.first_index);
+            for index in first..=state.last_index {
+                if let Some(lsn) = contents.lsn(index) {
+                    entries.push(Unapplied { lsn, group, index });
+                }
+            }
+        }
+        entries.sort_unstable_by_key(|entry| entry.lsn);
+        let mut segments = Segments { of: view.segments(), newest: None };
+        let mut changes = BTreeMap::new();
+        for Unapplied { lsn, group, index } in entries {
+            if let Some(change) = segments.conf_change(group, index, lsn)? {
+                changes.insert((group, index), change);
+            }
+        }
+        Ok(ConfChanges(changes))
+    }
+
+    fn of_group(&self, group: u64) -> impl Iterator<Item = &Entry> {
+        self.0.range((group, 0)..=(group, u64::MAX)).map(|(_, change)| change)
     }
 }
 
