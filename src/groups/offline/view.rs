@@ -14,6 +14,8 @@ use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::open::replay::{MergeError, Part, Salvaged, log_keys_of, merge, salvage};
 use crate::groups::summary::builder::States;
+use crate::groups::summary::decode::Effects;
+use crate::groups::summary::{Before, Effect};
 use crate::groups::table::keys::KeyTable;
 use crate::groups::table::shared_group::GroupContents;
 use crate::groups::types::error::{ContentProblem, Error, Result};
@@ -21,7 +23,7 @@ use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::position::Position;
 use crate::groups::types::problem::Problem as _;
 use crate::groups::types::state::State;
-use crate::{Label, LogView, Lsn, RecordHead};
+use crate::{Label, LogView, Lsn, RecordHead, SegmentReader};
 
 /// A snapshot of the groups of a log.
 pub struct GroupView {
@@ -180,6 +182,29 @@ impl GroupView {
         keys.into_iter().flat_map(KeyTable::iter).map(|(key, stored)| (key, stored.value))
     }
 
+    /// Whether an earlier group with this id has left a tombstone that keeps it from voting.
+    ///
+    /// # Errors
+    /// [`Error::Content`] if a newer release has written the tombstone.
+    #[doc(hidden)]
+    pub fn has_marked_tombstone(&self, group: u64) -> Result<bool> {
+        Ok(self.log_keys.tombstone(group)?.has_lost_data)
+    }
+
+    /// `false` if the segment's footer shows that it has no record of this group.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_have_records(segment: &SegmentReader, group: u64) -> bool {
+        may_have_effect(segment, Some(group), |_| true)
+    }
+
+    /// `false` if the segment's footer shows that it does not create this group, or any group.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_have_creation(segment: &SegmentReader, group: Option<u64>) -> bool {
+        may_have_effect(segment, group, |effect| effect.before == Before::Gone)
+    }
+
     /// Whether some group or key needs this record.
     #[must_use]
     pub fn is_live(&self, record: &RecordHead) -> bool {
@@ -249,6 +274,24 @@ impl GroupView {
     pub(crate) fn remove(&mut self, group: u64) {
         self.groups.remove(&group);
     }
+}
+
+/// Whether the segment has such an effect on this group, or on any, or has no footer that tells.
+fn may_have_effect(segment: &SegmentReader, group: Option<u64>, is_wanted: impl Fn(&Effect) -> bool) -> bool {
+    let Some(summary) = segment.summary_head() else { return true };
+    let Ok((_, mut effects)) = Effects::of(segment.id(), &summary) else { return true };
+    let ids = group.map_or(0..=u64::MAX, |group| group..=group);
+    if effects.pass_while(|id| id < *ids.start()).is_err() {
+        return true;
+    }
+    for effect in effects {
+        match effect {
+            Ok((id, _)) if !ids.contains(&id) => break,
+            Ok((_, effect)) if !is_wanted(&effect) => {}
+            Ok(_) | Err(_) => return true,
+        }
+    }
+    false
 }
 
 fn verb_of(action: KeyAction) -> &'static str {

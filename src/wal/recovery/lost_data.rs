@@ -128,7 +128,10 @@ impl LostData {
     }
 
     /// Reads the fact for a log that is durable up to `end`.
-    pub(crate) fn read(disk: &dyn Disk, end: Lsn) -> Result<LostData> {
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn read(disk: &dyn Disk, end: Lsn) -> Result<LostData> {
         let names = names(disk)?;
         let mut lost = legacy_marks::read(disk, &names, end)?;
         if names.iter().any(|name| name == LOST_DATA) {
