@@ -26,7 +26,7 @@ use crate::wal::segment::{Segment, SegmentReader, SuperblockFile, last_block_end
 /// read as corrupt, and [`LogView::has_released`] tells that from real corruption. The same can
 /// happen to the last records after the writer recovers from a crash or fails over, which moves
 /// them to another segment.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct LogView {
     uuid: LogUuid,
     owner: Option<u64>,
@@ -100,11 +100,7 @@ impl LogView {
             Err(e) => Location::of_failure(e).into_iter().collect(),
         };
         match until_certain(disk, || Self::read_once(disk), faults) {
-            Outcome::Intact(result) | Outcome::Faulty(result, _) => {
-                let view = result?;
-                view.segments.iter().for_each(SegmentReader::enable_read_ahead);
-                Ok(view)
-            }
+            Outcome::Intact(result) | Outcome::Faulty(result, _) => result,
             Outcome::Unsettled => Err(unsettled(disk.path())),
         }
     }
@@ -365,5 +361,7 @@ fn last_good(catalog: &Catalog) -> Result<Lsn> {
 
 /// A reader of `segment` up to `end`, without a codec.
 fn reader(segment: Arc<Segment>, end: Lsn) -> SegmentReader {
-    SegmentReader::new(segment, end, Decoder::new())
+    let reader = SegmentReader::new(segment, end, Decoder::new());
+    reader.enable_read_ahead();
+    reader
 }

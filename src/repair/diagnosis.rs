@@ -20,7 +20,7 @@ use crate::error::{Corruption, CorruptionReason, Error, LogUuid, RepairProblem, 
 use crate::format::segment::{Predecessor, parse_file_name};
 use crate::format::superblock::{Checkpoint, FILE_NAME, Superblock};
 use crate::format::{DATA_START, PAGE, UNFINISHED_UNDO, WITH_TIMES, align_up};
-use crate::inspect::verify::{damage_on, damage_under};
+use crate::inspect::verify::{damage_on, damage_under, report_on};
 use crate::inspect::view::LogView;
 use crate::io::patched::Patch;
 use crate::io::{Access, Dirs, Disk, Side, names};
@@ -90,6 +90,9 @@ pub struct Diagnosis {
     origin: Origin,
     diverged: BTreeMap<PathBuf, Lsn>,
     foreign_superblock: Option<LogUuid>,
+    max_label_kind: u8,
+    /// The view of a log whose files need no repair. Each new view scans the newest segment.
+    intact_view: Option<LogView>,
 }
 
 /// Where the superblock of a [`Diagnosis`] comes from.
@@ -109,12 +112,17 @@ impl Diagnosis {
     /// As [`Plan::of`](super::Plan::of).
     pub fn of(disk: &Arc<dyn Disk>, request: Request) -> Result<Diagnosis> {
         let mut foreign_superblock = None;
+        let mut max_label_kind = u8::MAX;
         let (problems, found) = match SuperblockFile::read(disk) {
             Ok(superblock) if request.may_rebuild_superblock() && is_of_another_log(disk, &superblock) => {
                 foreign_superblock = Some(superblock.uuid);
                 (vec![unusable_superblock(disk)], None)
             }
-            Ok(superblock) => (damage_on(disk)?, Some(superblock)),
+            Ok(superblock) => {
+                let report = report_on(disk)?;
+                max_label_kind = report.max_label_kind();
+                (report.problems, Some(superblock))
+            }
             Err(e) => (lost_superblock(disk, &request, e)?, None),
         };
         if !problems.is_empty() && names(&**disk)?.iter().any(|name| name == UNFINISHED_UNDO) {
@@ -138,9 +146,13 @@ impl Diagnosis {
             },
             diverged: BTreeMap::new(),
             foreign_superblock,
+            max_label_kind,
+            intact_view: None,
             request,
         };
-        if !diagnosis.problems.is_empty() {
+        if diagnosis.problems.is_empty() {
+            diagnosis.intact_view = Some(diagnosis.view()?);
+        } else {
             match diagnosis.request.only {
                 None => diagnosis.restore_files()?,
                 Some(_) if diagnosis.is_superblock_lost() => diagnosis.settle_superblock()?,
@@ -328,6 +340,12 @@ impl Diagnosis {
         &self.problems
     }
 
+    /// As [`VerifyReport::max_label_kind`](crate::VerifyReport::max_label_kind).
+    #[must_use]
+    pub fn max_label_kind(&self) -> u8 {
+        self.max_label_kind
+    }
+
     /// The corruption that the steps leave.
     #[must_use]
     pub fn problems_left(&self) -> &[Corruption] {
@@ -412,10 +430,18 @@ impl Diagnosis {
     /// # Errors
     /// [`Error::Io`].
     pub fn view(&self) -> Result<LogView> {
+        if let Some(view) = &self.intact_view {
+            return Ok(view.clone());
+        }
         match self.problems_left.first() {
             None => Ok(LogView::open_damaged_on(&self.disk())?.with_codecs_of(&self.request.options)),
             Some(damage) => Ok(self.view_of(&self.chain()?).with_damage(damage.clone())),
         }
+    }
+
+    /// Must precede any change of the files, which outdates a view.
+    pub(crate) fn close_view(&mut self) {
+        self.intact_view = None;
     }
 
     pub(crate) fn view_of(&self, chain: &SalvagedChain) -> LogView {

@@ -67,6 +67,7 @@ struct LossCounter {
 impl LossCounter {
     fn add(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let segment = SegmentReader::new(Arc::clone(segment), last_block_end(segment)?, Decoder::new());
+        segment.enable_read_ahead();
         self.loss.lsns.end = self.loss.lsns.end.max(segment.end_lsn());
         for head in segment.salvage() {
             match head {

@@ -73,34 +73,41 @@ pub fn verify_on(
     options: &Options,
     progress: impl FnMut(VerifyProgress),
 ) -> Result<GroupVerifyReport> {
-    let look = |log: &LogView| {
-        let ReadableGroups { view, problems, missing } = GroupView::readable(log)?;
-        Ok(((view.groups().len(), missing), problems))
-    };
-    let Verified { log, seen: (groups, missing), problems } = verify_for(disk, options, progress, look)?;
+    let log = verify_on_with(disk, progress)?;
+    let Verified { seen: (groups, missing), problems } = verify_groups(disk, options, look)?;
     Ok(GroupVerifyReport { log, groups, problems, unchecked: missing.into_iter().collect() })
 }
 
-/// The result of [`verify_for`].
+/// The problems that [`verify_on`] finds beyond those of the WAL, which is not verified.
+pub(in crate::groups) fn problems_of_groups(disk: &Arc<dyn Disk>, options: &Options) -> Result<Vec<Error>> {
+    Ok(verify_groups(disk, options, look)?.problems)
+}
+
+/// The number of groups, and the codec or key that is missing.
+type Seen = (usize, Option<LogError>);
+
+fn look(log: &LogView) -> Result<(Seen, Vec<Error>)> {
+    let ReadableGroups { view, problems, missing } = GroupView::readable(log)?;
+    Ok(((view.groups().len(), missing), problems))
+}
+
+/// The result of [`verify_groups`].
 pub(crate) struct Verified<T, E> {
-    pub(crate) log: VerifyReport,
     /// The result of the last read pass over the groups.
     pub(crate) seen: T,
     pub(crate) problems: Vec<E>,
 }
 
-/// Verifies the WAL and its owner, then runs `look` until its findings cannot be caused by a
-/// concurrent writer. `look` returns its result and the problems that it found.
-pub(crate) fn verify_for<T: Default, E: Problem>(
+/// Checks the log's owner, and runs `look` until its findings cannot be caused by a concurrent
+/// writer. `look` returns its result and the problems that it found.
+pub(crate) fn verify_groups<T: Default, E: Problem>(
     disk: &Arc<dyn Disk>,
     options: &Options,
-    progress: impl FnMut(VerifyProgress),
     look: impl Fn(&LogView) -> Result<(T, Vec<E>), E>,
 ) -> Result<Verified<T, E>, E> {
-    let log = verify_on_with(disk, progress)?;
-    options.check_owner(disk.path(), log.owner)?;
     let pass = read_until_confirmed(disk, || match LogView::open_damaged_on(disk) {
         Ok(view) => {
+            options.check_owner(disk.path(), view.owner())?;
             let view = view.with_codecs_of(options);
             let (seen, mut problems) = look(&view)?;
             problems.extend(view.authenticate().into_iter().map(E::from));
@@ -112,7 +119,7 @@ pub(crate) fn verify_for<T: Default, E: Problem>(
         }
         Err(e) => Err(e.into()),
     })?;
-    Ok(Verified { log, seen: pass.seen, problems: pass.problems })
+    Ok(Verified { seen: pass.seen, problems: pass.problems })
 }
 
 /// The result of one read pass over the groups.

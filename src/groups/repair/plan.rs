@@ -400,6 +400,7 @@ impl RepairPlan {
         self.diagnosis.check_space(needed, undo_dir)?;
         let untouched = self.untouched(scope)?;
         let marks = self.marks(scope)?;
+        self.diagnosis.close_view();
         let mut repairing =
             self.diagnosis.save(&log, undo_dir, &untouched, self.layer().as_slice(), marks)?;
         // If another program writes to the volume, the first check takes it for two.

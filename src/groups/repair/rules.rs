@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::draft::{Context, Draft};
 use super::source::StoredGroup;
 use crate::error::Corruption;
-use crate::groups::offline::verify::verify_on;
+use crate::groups::offline::verify::problems_of_groups;
 use crate::groups::table::shared_group::GroupContents;
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::state::State;
@@ -51,7 +51,7 @@ pub(crate) trait Protocol: fmt::Debug + Send {
         None
     }
 
-    /// Verifies the groups, as `verify` does.
+    /// Verifies the groups, as `verify` does after it has verified the segments.
     fn verify(&self, disk: &Arc<dyn Disk>, options: &Options) -> Result<Vec<GroupProblem>>;
 
     /// Whether an open would accept the group.
@@ -135,7 +135,7 @@ impl Protocol for Opaque {
     }
 
     fn verify(&self, disk: &Arc<dyn Disk>, options: &Options) -> Result<Vec<GroupProblem>> {
-        let problems = verify_on(disk, options, |_| {})?.problems;
+        let problems = problems_of_groups(disk, options)?;
         problems.into_iter().map(|error| GroupProblem::of(&error).ok_or(error)).collect()
     }
 

@@ -70,7 +70,12 @@ pub fn verify_on_with(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)
 
 /// All corruption in the log. A torn tail is not corruption.
 pub(crate) fn damage_on(disk: &Arc<dyn Disk>) -> Result<Vec<Corruption>> {
-    check_until_certain(disk, |_| {}).map(|report| report.problems)
+    report_on(disk).map(|report| report.problems)
+}
+
+/// Like [`verify_on`], but does not wait to see whether a torn tail is being written.
+pub(crate) fn report_on(disk: &Arc<dyn Disk>) -> Result<VerifyReport> {
+    check_until_certain(disk, |_| {})
 }
 
 /// The corruption that the log would have with this superblock. One pass is enough, because a log

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use ::raft::eraftpb::ConfState;
 
-use super::verify::verify_on;
+use super::verify::problems_of_groups;
 use crate::error::{Error as LogError, LogUuid};
 use crate::groups::raft_interface::{
     Context, Draft, GroupContents, NO_SOURCE, OTHER_CLUSTER, Protocol, SourceLog, StoredGroup,
@@ -115,8 +115,8 @@ impl Protocol for RaftRules {
             Error::Log(other) => Err(other.into()),
             other => Ok(GroupProblem::Refused(other.to_string())),
         };
-        match verify_on(disk, &RaftOptions::new().wal(options.clone()), |_| {}) {
-            Ok(report) => report.problems.into_iter().map(problem).collect(),
+        match problems_of_groups(disk, &RaftOptions::new().wal(options.clone())) {
+            Ok(problems) => problems.into_iter().map(problem).collect(),
             Err(error) => problem(error).map(|problem| vec![problem]),
         }
     }

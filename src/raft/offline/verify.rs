@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use super::view::RaftView;
 use crate::error::{CorruptionReason, Error as LogError};
-use crate::groups::raft_interface::{Problem, Verified, field_positions, verify_for};
+use crate::groups::raft_interface::{Problem, Verified, field_positions, verify_groups};
 use crate::groups::{GroupView, Position, ReadableGroups};
 use crate::io::Disk;
 use crate::raft::error::{Error, Result};
@@ -24,7 +24,7 @@ use crate::raft::store::codec::state_fields::SNAPSHOT;
 use crate::raft::store::options::RaftOptions;
 use crate::raft::store::snapshot::{self, SnapshotFiles, is_snapshot};
 use crate::raft::store::state::SnapshotRef;
-use crate::{LogView, Verdict, VerifyProgress, VerifyReport, open_log};
+use crate::{LogView, Verdict, VerifyProgress, VerifyReport, open_log, verify_on_with};
 
 /// The result of [`verify`].
 #[derive(Clone, Debug)]
@@ -85,11 +85,17 @@ pub fn verify_on(
     options: &RaftOptions,
     progress: impl FnMut(VerifyProgress),
 ) -> Result<RaftVerifyReport> {
-    let Verified { mut log, seen, problems } =
-        verify_for(disk, &options.below()?, progress, |view| look(disk, view))?;
+    let below = options.below()?;
+    let mut log = verify_on_with(disk, progress)?;
+    let Verified { seen, problems } = verify_groups(disk, &below, |view| look(disk, view))?;
     log.foreign.extend(foreign(disk)?);
     let Seen { groups, snapshots, missing } = seen;
     Ok(RaftVerifyReport { log, groups, snapshots, problems, unchecked: missing.into_iter().collect() })
+}
+
+/// The problems that [`verify_on`] finds beyond those of the WAL, which is not verified.
+pub(super) fn problems_of_groups(disk: &Arc<dyn Disk>, options: &RaftOptions) -> Result<Vec<Error>> {
+    Ok(verify_groups(disk, &options.below()?, |view| look(disk, view))?.problems)
 }
 
 /// The findings of one read pass, apart from its problems.
