@@ -4,8 +4,9 @@
 use std::path::Path;
 
 use seawall::LostData;
-use seawall::groups::GroupOptions;
+use seawall::groups::{GroupOptions, GroupView};
 use seawall::raft::RaftOptions;
+use seawall::repair::OfflineLog;
 use serde_json::json;
 
 use super::args::Args;
@@ -21,6 +22,8 @@ const WARNING: &str = "THESE GROUPS WILL VOTE WITH THE DATA THAT THEY HAVE. Besi
                        can replace committed entries. This cannot be undone";
 
 pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
+    // Every refusal precedes the first change.
+    let mut unknown = args.group.clone();
     for dir in &args.dirs {
         let disk = open(dir)?;
         // A host that has taken new replica ids cannot return to the old ones. The application's
@@ -32,25 +35,25 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
                 dir.display()
             )));
         }
+        if args.yes {
+            // Fails while the application runs.
+            drop(OfflineLog::lock(&disk)?);
+        }
+        remove_known(dir, &mut unknown)?;
+    }
+    if !unknown.is_empty() {
+        return Err(Failure::Undone(format!("none of these directories has {}", list("group", &unknown))));
     }
     if format == Format::Text {
         say!("{}", style::wrong(WARNING));
     }
-    // Only an open finds the ids of discarded groups, so a dry run cannot tell which are unknown.
-    let mut unknown = args.group.clone();
     for dir in args.dirs.iter().filter(|_| args.yes) {
-        let Outcome { unmarked, present } =
-            unmark(dir, |group| args.all_groups || args.group.contains(&group))?;
-        unknown.retain(|group| !present.contains(group) && !unmarked.contains(group));
+        let unmarked = unmark(dir, |group| args.all_groups || args.group.contains(&group))?;
         match format {
             Format::Json => {}
             Format::Text if unmarked.is_empty() => say!("{}: none of these groups was marked", dir.display()),
             Format::Text => say!("{}: done; {} may vote again", dir.display(), list("group", &unmarked)),
         }
-    }
-    if args.yes && !unknown.is_empty() {
-        crate::output::flush();
-        return Err(Failure::Undone(format!("none of these directories has {}", list("group", &unknown))));
     }
     if format == Format::Json {
         say!("{:#}", json!({ "done": args.yes, "groups": [], "written": [] }));
@@ -60,19 +63,32 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     Ok(Health::Good)
 }
 
-/// The groups of one directory.
-struct Outcome {
-    unmarked: Vec<u64>,
-    present: Vec<u64>,
+/// Removes the groups that the log in `dir` has, or has lost with their data. Fails if it lacks a
+/// key that an open needs.
+fn remove_known(dir: &Path, unknown: &mut Vec<u64>) -> Result<(), Failure> {
+    let log = open_log_view::open_damaged(dir)?;
+    log.check_keys()?;
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let discarded = LostData::read(&*open(dir)?, log.end_lsn())?.groups;
+    let (groups, _) = GroupView::salvage(&log)?;
+    for group in std::mem::take(unknown) {
+        let exists = groups.indexes(group).is_some();
+        if !exists && !discarded.contains_key(&group) && !groups.has_marked_tombstone(group)? {
+            unknown.push(group);
+        }
+    }
+    Ok(())
 }
 
-fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Outcome, Failure> {
+/// Returns the groups that were marked.
+fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure> {
     let view = open_log_view::open_damaged(dir)?;
     let kind = space_usage::kind(dir, &view);
     let options = purge::options(&view);
     drop(view);
     let unmarked;
-    let present;
     if kind == Kind::Raft {
         let log = RaftOptions::new().wal(options).open(dir)?;
         let disk = log.wal().disk();
@@ -83,15 +99,13 @@ fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Outcome, Failure> 
         } else {
             unmarked = log.unmark(chosen)?;
         }
-        present = log.groups();
         log.close()?;
     } else {
         // Even a log without a group may have tombstones, or the ids of discarded groups.
         let log = GroupOptions::new().wal(options).open(dir)?;
         log.mark_after_loss()?;
         unmarked = log.unmark(chosen)?;
-        present = log.groups();
         log.close()?;
     }
-    Ok(Outcome { unmarked, present })
+    Ok(unmarked)
 }

@@ -1,6 +1,6 @@
 //! A group, stream, segment or range that does not exist is an error.
 
-use crate::tool_support::{raft_log, seawall, text};
+use crate::tool_support::{contents, raft_log, seawall, text};
 
 #[test]
 fn selecting_what_does_not_exist_is_an_error() {
@@ -28,6 +28,7 @@ fn selecting_what_does_not_exist_is_an_error() {
         ("inspect --segment 99999", "segment 99999"),
         ("repair --oldest 99999", "99999"),
         ("recover --group 99999", "group 99999"),
+        ("recover --restored --group 7,99999", "group 99999"),
         ("recover --restored --group 7,99999 --yes --json", "group 99999"),
     ] {
         let output = run(line);
@@ -40,4 +41,22 @@ fn selecting_what_does_not_exist_is_an_error() {
     for line in ["dump --group 7 --index 40..600 --to 99999999", "tail --count 0 --group 7 --index 500.."] {
         assert!(run(line).status.success(), "{line}");
     }
+}
+
+#[test]
+fn a_refused_recovery_unmarks_no_group() {
+    let [dir, backup] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let running = raft_log(dir.path());
+    running.backup(backup.path()).unwrap();
+    let [dir, marked] = [&dir, &backup].map(|dir| dir.path().to_str().unwrap());
+    let recover = |args: &[&str]| seawall(&[&["recover", "--restored", "--yes", marked], args].concat());
+    let files = || contents(backup.path()).into_iter().filter(|(name, _)| name != "lock").collect::<Vec<_>>();
+    let before = files();
+    // The second directory is locked.
+    for args in [&["--group", "7,99"][..], &[dir, "--group", "7"]] {
+        let refused = recover(args);
+        assert_eq!(refused.status.code(), Some(2), "{}", text(&refused));
+        assert!(files() == before, "{args:?}: {}", text(&refused));
+    }
+    assert!(text(&recover(&["--group", "7"])).contains("group 7 may vote again"));
 }
