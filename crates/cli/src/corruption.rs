@@ -1,14 +1,11 @@
 //! Collects a log's corruption for the inspection commands, so that they agree with `verify`.
 
-use std::path::Path;
-
 use seawall::error::Corruption;
 
 use crate::exit_status::Health;
-use crate::failure::Failure;
-use crate::output::{Format, say};
+use crate::output::say;
 use crate::style;
-use crate::verify::{self, Problem};
+use crate::verify::{Problem, Verified};
 
 /// The problems found in a log.
 #[derive(Default)]
@@ -24,10 +21,9 @@ impl Damage {
         self.places.is_empty() && self.refused.is_empty()
     }
 
-    /// Runs a full verification, because a command can display a log without reading its corrupt
-    /// parts. If that finds nothing, returns `met`, the problems that the command itself ran into.
-    pub(crate) fn of(dir: &Path, met: Damage, format: Format) -> Result<Damage, Failure> {
-        let found = verify::verify_with_progress(dir, format)?;
+    /// The problems that verification has `found`. If it has found none, returns `met`, the problems
+    /// that the command itself ran into.
+    pub(crate) fn of(found: Verified, met: Damage) -> Damage {
         let mut damage = Damage { places: found.log.problems, refused: Vec::new() };
         for problem in found.groups.into_iter().flat_map(|of| of.problems) {
             match problem {
@@ -38,7 +34,7 @@ impl Damage {
                 Problem::Incomplete { message, .. } | Problem::Other(message) => damage.refused.push(message),
             }
         }
-        Ok(if damage.is_none() { met } else { damage })
+        if damage.is_none() { met } else { damage }
     }
 
     pub(crate) fn print(&self) {

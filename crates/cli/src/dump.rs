@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::{self, Format, say};
+use crate::output::{self, Format};
 use crate::record_display::{DisplayRecord, Filter, Selection};
 use crate::space_usage::{self, Kind};
 use crate::stream_display::Streams;
@@ -33,28 +33,31 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let log = open_log_view::open_damaged(&args.dir)?;
     let from = args.from.unwrap_or(0);
     check_range(args, &log)?;
-    let selection = args.filter.select(&log)?;
-    selection.check_indexes(&log)?;
     let kind = space_usage::likely_kind(&args.dir, &log);
-    let streams = (kind == Kind::Groups).then(|| Streams::of(&log, Lsn::new(from))).flatten();
+    let selection = args.filter.select(&log, kind)?;
+    let streams =
+        (kind == Kind::Groups).then(|| Streams::of(&log, selection.group(), Lsn::new(from))).flatten();
     let mut health = Health::Good;
-    let mut seeks_oldest = args.from.is_none();
+    let mut has_printed = false;
     let bar = style::bar(log.segments().len() as u64, "segments");
     for segment in log.segments() {
         bar.inc(1);
         if !output::flush() {
             break;
         }
-        if segment.end_lsn().get() <= from || segment.first_lsn().get() >= args.to {
+        if segment.end_lsn().get() <= from
+            || segment.first_lsn().get() >= args.to
+            || !selection.includes(segment)
+        {
             continue;
         }
         for line in lines(args, &selection, kind, streams.as_ref(), segment, format) {
-            let line = match line {
+            let mut line = match line {
                 Ok(line) => line,
                 Err(Error::Corruption(_)) if log.has_released(segment.id()).unwrap_or(false) => {
                     // The newest segment may have been moved to a file that this view lacks.
                     let is_newest = log.segments().last().is_some_and(|last| last.id() == segment.id());
-                    if seeks_oldest && !is_newest {
+                    if args.from.is_none() && !has_printed && !is_newest {
                         break;
                     }
                     return Err(Failure::Undone(format!(
@@ -69,14 +72,19 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
                 }
                 Err(e) => return Err(e.into()),
             };
-            say!("{line}");
-            seeks_oldest = false;
+            line.push('\n');
+            output::print(line.as_bytes());
+            has_printed = true;
             if !output::is_open() {
                 return Ok(health);
             }
         }
     }
     bar.finish_and_clear();
+    if !has_printed {
+        selection.check_group(&log)?;
+        selection.check_indexes(&log)?;
+    }
     // Corruption that is not in any record, but in the metadata that proves where the log ends.
     if let Some(c) = log.damage().filter(|_| health == Health::Good) {
         return Err(Failure::Damaged(c.to_string()));
@@ -125,8 +133,9 @@ fn lines<'a>(
     format: Format,
 ) -> impl Iterator<Item = seawall::Result<String>> + 'a {
     let from = args.from.unwrap_or(0);
-    segment.salvage().filter_map(move |head| match head {
-        Ok(head) if !(from..args.to).contains(&head.lsn.get()) || !selection.matches(&head) => None,
+    let heads = segment.salvage().take_while(|head| !matches!(head, Ok(head) if head.lsn.get() >= args.to));
+    heads.filter_map(move |head| match head {
+        Ok(head) if head.lsn.get() < from || !selection.matches(&head) => None,
         Ok(head) => {
             let entry = streams.and_then(|streams| streams.entry(&head));
             let line = |record| args.filter.line(&record, kind, entry.as_ref(), format);

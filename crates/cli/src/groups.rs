@@ -14,8 +14,9 @@ use crate::corruption::Damage;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{Format, say};
-use crate::space_usage::{self, Part, Segment};
-use crate::{open_log_view, stream_display, style};
+use crate::space_usage::{self, Part, Segment, Usage};
+use crate::verify::verify_for_display;
+use crate::{stream_display, style};
 
 /// The state of a group.
 pub(crate) enum State {
@@ -163,16 +164,16 @@ pub(crate) fn rows(groups: &space_usage::Groups, segments: &[Segment]) -> Vec<Ro
 }
 
 pub(crate) fn run(dir: &Path, format: Format) -> Result<Health, Failure> {
-    let look = |log: &LogView| {
-        let (groups, refused) = space_usage::groups(space_usage::kind(dir, log), log)?;
+    let verified = verify_for_display(dir)?;
+    let look = |log: &LogView, kind| {
+        let Usage { groups, segments, damage } = Usage::of(log, kind)?;
         let Some(groups) = groups else {
             return Err(Failure::Undone(format!("{} holds no groups", dir.display())));
         };
-        let (segments, places) = space_usage::segments(log, Some(&groups))?;
-        Ok((rows(&groups, &segments), Damage { places, refused }))
+        Ok((rows(&groups, &segments), damage))
     };
-    let (rows, met) = open_log_view::read(dir, look, |(_, damage)| !damage.is_none())?;
-    let damage = Damage::of(dir, met, format)?;
+    let (rows, met) = verified.read(dir, look, |(_, damage)| !damage.is_none())?.certain()?;
+    let damage = Damage::of(verified, met);
     if format == Format::Json {
         let document = json!({
             "groups": rows.iter().map(Row::json).collect::<Vec<_>>(),

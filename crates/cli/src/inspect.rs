@@ -13,8 +13,9 @@ use crate::disk_usage::DiskUsage;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{Format, say};
-use crate::space_usage::{self, Groups, Segment};
-use crate::{open_log_view, style};
+use crate::space_usage::{Groups, Kind, Segment, Usage};
+use crate::style;
+use crate::verify::verify_for_display;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -76,9 +77,8 @@ impl Contents {
     }
 }
 
-fn look(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
-    let (groups, refused) = space_usage::groups(space_usage::kind(dir, log), log)?;
-    let (segments, places) = space_usage::segments(log, groups.as_ref())?;
+fn look(dir: &Path, log: &LogView, kind: Kind) -> Result<Contents, Failure> {
+    let Usage { groups, segments, damage } = Usage::of(log, kind)?;
     let facts = LogFacts {
         uuid: log.uuid().to_string(),
         owner: log.owner(),
@@ -89,7 +89,7 @@ fn look(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
         cuts: log.would_cut().to_vec(),
         files: DiskUsage::of(dir, log),
     };
-    Ok(Contents { log: facts, groups, segments, damage: Damage { places, refused } })
+    Ok(Contents { log: facts, groups, segments, damage })
 }
 
 fn segments_in(log: &LogView, dir: &Path) -> Vec<u64> {
@@ -98,9 +98,10 @@ fn segments_in(log: &LogView, dir: &Path) -> Vec<u64> {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
-    let mut found =
-        open_log_view::read(&args.dir, |log| look(&args.dir, log), |found| !found.damage.is_none())?;
-    found.damage = Damage::of(&args.dir, found.damage, format)?;
+    let verified = verify_for_display(&args.dir)?;
+    let look = |log: &LogView, kind| look(&args.dir, log, kind);
+    let mut found = verified.read(&args.dir, look, |found| !found.damage.is_none())?.certain()?;
+    found.damage = Damage::of(verified, found.damage);
     match (args.segment, args.group) {
         (Some(id), _) => one_segment(args, &found, id, format)?,
         (_, Some(id)) => one_group(&found, id, format)?,

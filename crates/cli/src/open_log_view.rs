@@ -26,7 +26,16 @@ pub(crate) struct Seen<T> {
 }
 
 impl<T> Seen<T> {
-    fn certain(self) -> Result<T, Failure> {
+    /// Warns of an uncertain result, for commands whose output is useful anyway. The caller must
+    /// also mark its own output as uncertain.
+    pub(crate) fn with_warning(self) -> Seen<T> {
+        if !self.is_certain {
+            output::warn(&CHANGED);
+        }
+        self
+    }
+
+    pub(crate) fn certain(self) -> Result<T, Failure> {
         if self.is_certain { Ok(self.found) } else { Err(too_fast()) }
     }
 }
@@ -43,25 +52,23 @@ pub(crate) fn read<T>(
     read: impl FnMut(&LogView) -> Result<T, Failure>,
     wrong: impl Fn(&T) -> bool,
 ) -> Result<T, Failure> {
-    read_for(RETRY_FOR, dir, read, wrong)?.certain()
+    read_from(None, dir, read, wrong)?.certain()
 }
 
-/// Like [`read`], but returns an uncertain result instead of an error, for commands whose output is
-/// useful anyway. Prints a warning; the caller must also mark its own output as uncertain.
-pub(crate) fn read_best_effort<T>(
+/// Like [`read`], but may return an uncertain result. The first attempt uses `opened`, because each
+/// new view scans the newest segment.
+pub(crate) fn read_from<T>(
+    opened: Option<LogView>,
     dir: &Path,
     read: impl FnMut(&LogView) -> Result<T, Failure>,
     wrong: impl Fn(&T) -> bool,
 ) -> Result<Seen<T>, Failure> {
-    let seen = read_for(RETRY_FOR, dir, read, wrong)?;
-    if !seen.is_certain {
-        output::warn(&CHANGED);
-    }
-    Ok(seen)
+    read_for(RETRY_FOR, opened, dir, read, wrong)
 }
 
 fn read_for<T>(
     patience: Duration,
+    mut opened: Option<LogView>,
     dir: &Path,
     mut read: impl FnMut(&LogView) -> Result<T, Failure>,
     wrong: impl Fn(&T) -> bool,
@@ -69,7 +76,10 @@ fn read_for<T>(
     let begun = Instant::now();
     let mut reads = 0;
     loop {
-        let log = open_damaged(dir)?;
+        let log = match opened.take() {
+            Some(log) => log,
+            None => open_damaged(dir)?,
+        };
         let found = read(&log);
         reads += 1;
         let is_certain = found.as_ref().is_ok_and(|found| !wrong(found)) || !changed(&log);
@@ -133,6 +143,7 @@ mod tests {
             reads = 0;
             let seen = read_for(
                 Duration::ZERO,
+                None,
                 dir.path(),
                 |_| {
                     reads += 1;

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use seawall::format::encrypted;
-use seawall::groups::{GroupView, KeyScope};
+use seawall::groups::{GroupView, KeyScope, LABEL_KINDS};
 use seawall::{Error, Label, LogView, Lsn, RecordHead, SegmentReader};
 use serde_json::json;
 
@@ -56,12 +56,33 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
 /// A [`Filter`] whose stream was looked up in a log.
 pub(crate) struct Selection {
     group: Option<u64>,
+    /// In a log of groups, the application's own records belong to no group, whatever their labels.
+    has_groups: bool,
     /// Earlier records belong to a former group with the same id.
     since: Lsn,
     index: Option<RangeInclusive<u64>>,
 }
 
 impl Selection {
+    pub(crate) fn group(&self) -> Option<u64> {
+        self.group
+    }
+
+    /// Whether the segment may have a selected record.
+    pub(crate) fn includes(&self, segment: &SegmentReader) -> bool {
+        !self.has_groups || self.group.is_none_or(|group| GroupView::may_have_records(segment, group))
+    }
+
+    /// Fails if the log has no record of the selected group.
+    pub(crate) fn check_group(&self, log: &LogView) -> Result<(), Failure> {
+        let Some(group) = self.group else { return Ok(()) };
+        let whole_group = Selection { index: None, ..*self };
+        if whole_group.may_match(log) {
+            return Ok(());
+        }
+        Err(Failure::Undone(format!("the log has nothing for group {group}")))
+    }
+
     /// Fails if the log has no record with the selected indexes.
     pub(crate) fn check_indexes(&self, log: &LogView) -> Result<(), Failure> {
         let Some(indexes) = &self.index else { return Ok(()) };
@@ -79,7 +100,8 @@ impl Selection {
 
     /// Whether a record matches, or corruption may hide one that does.
     fn may_match(&self, log: &LogView) -> bool {
-        let mut heads = log.segments().iter().flat_map(SegmentReader::salvage);
+        let segments = log.segments().iter().filter(|segment| self.includes(segment));
+        let mut heads = segments.flat_map(SegmentReader::salvage);
         log.damage().is_some() || heads.any(|head| head.ok().is_none_or(|head| self.matches(&head)))
     }
 
@@ -87,6 +109,12 @@ impl Selection {
         let scope = head.label.and_then(GroupView::key_scope);
         // A key has no index, and a key of no group has the stream 0.
         if (scope.is_some() && self.index.is_some()) || (scope == Some(KeyScope::Log) && self.group.is_some())
+        {
+            return false;
+        }
+        if self.has_groups
+            && self.group.is_some()
+            && head.label.is_some_and(|l| !LABEL_KINDS.contains(&l.kind))
         {
             return false;
         }
@@ -106,9 +134,14 @@ impl Filter {
         Ok(Filter { replica: self.replica || replica_display::is_of_host(dir), ..self.clone() })
     }
 
-    /// Looks up the group or stream, which must have a record in the log.
-    pub(crate) fn select(&self, log: &LogView) -> Result<Selection, Failure> {
-        let mut selection = Selection { group: self.group, since: Lsn::ZERO, index: None };
+    /// Looks up the stream.
+    pub(crate) fn select(&self, log: &LogView, kind: Kind) -> Result<Selection, Failure> {
+        let mut selection = Selection {
+            group: self.group,
+            has_groups: kind != Kind::Records,
+            since: Lsn::ZERO,
+            index: self.index.clone(),
+        };
         if let Some(name) = &self.stream {
             match (NamedStream::find(log, name), name.parse()) {
                 (Ok(stream), _) => {
@@ -119,12 +152,7 @@ impl Filter {
                 (Err(failure), Err(_)) => return Err(failure),
             }
         }
-        if let Some(group) = selection.group
-            && !selection.may_match(log)
-        {
-            return Err(Failure::Undone(format!("the log has nothing for group {group}")));
-        }
-        Ok(Selection { index: self.index.clone(), ..selection })
+        Ok(selection)
     }
 
     /// Formats a record as one line, without a line break. `kind` is the layer that wrote the log.
@@ -256,27 +284,53 @@ impl DisplayRecord {
 /// The start of a payload as text, with control characters and invalid UTF-8 escaped.
 fn printable_prefix(bytes: &[u8]) -> String {
     const MOST: usize = 100;
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
+    let mut text = String::with_capacity(2 * MOST);
+    // The characters in `text`.
+    let mut len = 0;
+    // A character has at most four bytes, and an escape has more characters than bytes.
+    'bytes: for chunk in bytes.get(..4 * (MOST + 1)).unwrap_or(bytes).utf8_chunks() {
         for c in chunk.valid().chars() {
-            match c {
-                '"' | '\'' | '\\' => text.push(c),
-                c => text.extend(c.escape_debug()),
+            if matches!(c, ' '..='~') {
+                text.push(c);
+                len += 1;
+            } else {
+                let escaped = c.escape_debug();
+                len += escaped.len();
+                text.extend(escaped);
+            }
+            if len > MOST {
+                break 'bytes;
             }
         }
-        text.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
-        if text.len() > MOST {
+        for byte in chunk.invalid() {
+            text.push_str("\\x");
+            text.extend(hex_digits(*byte));
+            len += 4;
+        }
+        if len > MOST {
             break;
         }
     }
-    match text.char_indices().nth(MOST) {
-        Some((end, _)) => format!("{}...", text.get(..end).unwrap_or(&text)),
-        None => text,
+    if len > MOST {
+        for _ in MOST..len {
+            text.pop();
+        }
+        text.push_str("...");
     }
+    text
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
+    let mut text = String::with_capacity(2 * bytes.len());
+    for [high, low] in bytes.iter().copied().map(hex_digits) {
+        text.push(high);
+        text.push(low);
+    }
+    text
+}
+
+fn hex_digits(byte: u8) -> [char; 2] {
+    [byte >> 4, byte & 15].map(|digit| char::from_digit(digit.into(), 16).unwrap_or('0'))
 }
 
 /// The payload as JSON, if all of it is one value of MessagePack. Bytes become lists of numbers,

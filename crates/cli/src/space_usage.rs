@@ -9,6 +9,7 @@ use seawall::groups::{ContentProblem, Error as GroupError, Field, GroupView, LAB
 use seawall::repair::Layer;
 use seawall::{Batch, Error, LogView, Lsn, RecordHead, SegmentReader};
 
+use crate::corruption::Damage;
 use crate::failure::Failure;
 
 /// The layer that wrote a log's records.
@@ -78,9 +79,9 @@ pub(crate) struct Segment {
     pub(crate) records: u64,
     /// Bytes of the file, up to the end of the last block.
     pub(crate) bytes: u64,
-    /// Usage by stream. Records without a label are not included.
     /// The records after the log's checkpoint.
     pub(crate) replayed: Part,
+    /// Usage by stream. Records without a label are not included.
     pub(crate) streams: BTreeMap<u64, Part>,
 }
 
@@ -99,11 +100,32 @@ impl Segment {
     }
 }
 
+/// A log's groups, and the usage of its segments.
+pub(crate) struct Usage {
+    pub(crate) groups: Option<Groups>,
+    pub(crate) segments: Vec<Segment>,
+    pub(crate) damage: Damage,
+}
+
+impl Usage {
+    pub(crate) fn of(log: &LogView, kind: Kind) -> Result<Usage, Failure> {
+        let (groups, refused) = groups(kind, log)?;
+        let (segments, places) = segments(log, groups.as_ref())?;
+        Ok(Usage { groups, segments, damage: Damage { places, refused } })
+    }
+}
+
+/// Whether a log can have groups, if none of its labels has a higher kind than this.
+pub(crate) fn may_be_of_groups(max_label_kind: u8) -> bool {
+    max_label_kind >= *LABEL_KINDS.start()
+}
+
 /// Detects which layer wrote the log in this directory. A Raft log has a snapshot directory from
 /// its first open; if that was lost, the records are examined instead.
 ///
 /// The application's own records may precede those of groups, so every record header is examined
-/// before a log is taken for one without groups.
+/// before a log is taken for one without groups. A command that verifies it anyway begins with
+/// [`likely_kind`] instead, and checks [`may_be_of_groups`] afterwards.
 pub(crate) fn kind(dir: &Path, log: &LogView) -> Kind {
     kind_by_first(usize::MAX, dir, log, drop)
 }
@@ -123,8 +145,8 @@ pub(crate) fn certain_kind(dir: &Path, log: &LogView) -> Result<Kind, seawall::E
     }
 }
 
-/// Like [`kind`], but looks only at the first records of each segment. For labels in listings,
-/// where a wrong guess is harmless.
+/// Like [`kind`], but looks only at the first records of each segment. So a log with groups
+/// may be taken for one without.
 pub(crate) fn likely_kind(dir: &Path, log: &LogView) -> Kind {
     kind_by_first(64, dir, log, drop)
 }
@@ -283,10 +305,7 @@ pub(crate) fn size(head: &RecordHead) -> u64 {
 
 /// The usage of all segments, and the corruption found: the reason why an open would fail, and
 /// corrupt record headers. Payloads are not read.
-pub(crate) fn segments(
-    log: &LogView,
-    groups: Option<&Groups>,
-) -> Result<(Vec<Segment>, Vec<Corruption>), Failure> {
+fn segments(log: &LogView, groups: Option<&Groups>) -> Result<(Vec<Segment>, Vec<Corruption>), Failure> {
     let bar = crate::style::bar(log.segments().len() as u64, "segments");
     let mut all = Vec::with_capacity(log.segments().len());
     let mut damage: Vec<Corruption> = log.damage().into_iter().cloned().collect();

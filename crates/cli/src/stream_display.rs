@@ -48,14 +48,15 @@ impl NamedStream {
             let why = format!("the log has no stream {}; `seawall groups` lists its streams", quoted(name));
             return Err(Failure::Undone(why));
         };
-        let created = creations(log, Lsn::ZERO).get(&group).copied().unwrap_or(Lsn::ZERO);
+        let created = creations(log, Some(group), Lsn::ZERO).get(&group).copied().unwrap_or(Lsn::ZERO);
         Ok(NamedStream { group, created })
     }
 }
 
-/// The LSN at which each group was last created, in the segments from the LSN `from` on.
-fn creations(log: &LogView, from: Lsn) -> HashMap<u64, Lsn> {
+/// The LSN at which this group, or each, was last created, in the segments from the LSN `from` on.
+fn creations(log: &LogView, group: Option<u64>, from: Lsn) -> HashMap<u64, Lsn> {
     let segments = log.segments().iter().filter(|segment| segment.end_lsn() > from);
+    let segments = segments.filter(|segment| GroupView::may_have_creation(segment, group));
     let heads = segments.flat_map(|segment| segment.salvage().flatten());
     heads.filter_map(|head| Some((head.label.filter(|l| l.kind == CREATED)?.stream, head.lsn))).collect()
 }
@@ -78,12 +79,12 @@ pub(crate) struct Entry<'a> {
 }
 
 impl Streams {
-    /// Collects the streams, to describe the records from the LSN `from` on. `None` if the log has
-    /// no streams, or its groups cannot be read.
-    pub(crate) fn of(log: &LogView, from: Lsn) -> Option<Streams> {
+    /// Collects the streams, to describe the records of this group, or of all, from the LSN `from`
+    /// on. `None` if the log has no streams, or its groups cannot be read.
+    pub(crate) fn of(log: &LogView, group: Option<u64>, from: Lsn) -> Option<Streams> {
         let view = GroupView::salvage(log).ok()?.0;
         let by_group = Some(StreamInfo::all(&view)).filter(|streams| !streams.is_empty())?;
-        Some(Streams { view, by_group, created: creations(log, from) })
+        Some(Streams { view, by_group, created: creations(log, group, from) })
     }
 
     pub(crate) fn entry(&self, head: &RecordHead) -> Option<Entry<'_>> {

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use crate::exit_status::Health;
 use crate::failure::{Failure, without_rust_names};
+use crate::open_log_view::Seen;
 use crate::output::{Format, say, warn};
 use crate::phrases::repair_command;
 use crate::space_usage::{self, Kind};
@@ -37,6 +38,13 @@ pub(crate) struct Verified {
     pub(crate) groups: Option<OfGroups>,
     /// The checks that were left out for lack of a key or a codec, each with its reason.
     pub(crate) unchecked: Vec<String>,
+    /// `None` if no file identifies the log.
+    viewed: Option<Viewed>,
+}
+
+struct Viewed {
+    log: LogView,
+    kind: Kind,
 }
 
 /// The result of verifying a log's groups.
@@ -118,6 +126,26 @@ impl Problem {
 }
 
 impl Verified {
+    /// Applies `read` to the verified log and its kind, as [`open_log_view::read_from`] does.
+    pub(crate) fn read<T>(
+        &self,
+        dir: &Path,
+        mut read: impl FnMut(&LogView, Kind) -> Result<T, Failure>,
+        wrong: impl Fn(&T) -> bool,
+    ) -> Result<Seen<T>, Failure> {
+        let kind = |log: &LogView| match &self.viewed {
+            Some(viewed) => viewed.kind,
+            None => space_usage::kind(dir, log),
+        };
+        let opened = self.viewed.as_ref().map(|viewed| viewed.log.clone());
+        open_log_view::read_from(opened, dir, |log| read(log, kind(log)), wrong)
+    }
+
+    /// Whether every payload can be read, including those that no open or replay needs.
+    pub(crate) fn has_intact_payloads(&self) -> bool {
+        self.verdict != Verdict::Damaged && self.log.before_checkpoint.is_empty()
+    }
+
     /// Whether no check was left out.
     pub(crate) fn is_complete(&self) -> bool {
         self.unchecked.is_empty()
@@ -157,7 +185,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let dir = &args.dir;
     let disk =
         args.standby.as_ref().map_or_else(|| open_log(dir), |standby| open_log_with_standby(dir, standby))?;
-    let found = verify_disk(&disk, format)?;
+    let found = verify_disk(&disk)?;
     if format == Format::Json {
         say!("{:#}", json!(document(&found)));
     } else {
@@ -187,28 +215,24 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     Ok(found.health())
 }
 
-/// Verifies the log for another command, and warns of what could not be checked. Shows a progress
-/// bar if it takes a while, except with JSON output.
-pub(crate) fn verify_with_progress(dir: &Path, format: Format) -> Result<Verified, Failure> {
-    let found = verify_disk(&open_log(dir)?, format)?;
+/// Verifies the log for a command that displays it, and so need not read its payloads. Warns of
+/// what could not be checked.
+pub(crate) fn verify_for_display(dir: &Path) -> Result<Verified, Failure> {
+    let found = verify_disk(&open_log(dir)?)?;
     found.unchecked.iter().for_each(|what| warn(&format!("not checked and not shown: {what}")));
     Ok(found)
 }
 
-pub(crate) fn verify_disk(disk: &Arc<dyn Disk>, format: Format) -> Result<Verified, Failure> {
-    if format == Format::Json {
-        return verify(disk, |_| {});
-    }
+/// Reports to the progress line, until it is dropped.
+fn progress() -> impl FnMut(VerifyProgress) {
     let bar = style::byte_bar("verifying");
-    let found = verify(disk, |at| {
+    move |at| {
         bar.set_length(at.total);
         bar.set_position(at.done);
-    });
-    bar.finish_and_clear();
-    found
+    }
 }
 
-fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
+pub(crate) fn verify_disk(disk: &Arc<dyn Disk>) -> Result<Verified, Failure> {
     let log = LogView::open_damaged_on(disk).map(open_log_view::decoding);
     if let Err(seawall::Error::Standby { dir, standby, problem: StandbyProblem::Missing }) = &log {
         return Err(Failure::Undone(format!(
@@ -224,29 +248,42 @@ fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<
         Ok(log) => log,
         // The groups are skipped, so only a verdict of corruption can be trusted.
         Err(e) => {
-            let found = verify_records(disk, None, progress)?;
+            let found = of_records(seawall::verify_on_with(disk, progress())?, None)?;
             return if found.verdict == Verdict::Damaged { Ok(found) } else { Err(e.into()) };
         }
     };
     keys::check_given(&log)?;
-    match space_usage::certain_kind(disk.path(), &log)? {
-        Kind::Raft => verify_raft(disk, progress),
-        Kind::Groups => verify_groups(disk, progress),
-        Kind::Records => verify_records(disk, Some(&log), progress),
-    }
+    let mut kind = space_usage::likely_kind(disk.path(), &log);
+    let found = loop {
+        match kind {
+            Kind::Raft => break verify_raft(disk, progress())?,
+            Kind::Groups => break verify_groups(disk, progress())?,
+            Kind::Records => {}
+        }
+        let report = seawall::verify_on_with(disk, progress())?;
+        if space_usage::may_be_of_groups(report.max_label_kind()) {
+            kind = space_usage::certain_kind(disk.path(), &log)?;
+        }
+        if kind == Kind::Records {
+            break of_records(report, Some(&log))?;
+        }
+    };
+    Ok(Verified { viewed: Some(Viewed { log, kind }), ..found })
 }
 
-fn verify_records(
-    disk: &Arc<dyn Disk>,
-    view: Option<&LogView>,
-    progress: impl FnMut(VerifyProgress),
-) -> Result<Verified, Failure> {
-    let log = seawall::verify_on_with(disk, progress)?;
+/// Completes the verification of a log without groups.
+fn of_records(log: VerifyReport, view: Option<&LogView>) -> Result<Verified, Failure> {
     if let Some(altered) = view.and_then(|view| view.authenticate().into_iter().next()) {
         return Err(Failure::Damaged(altered.to_string()));
     }
     let missing: Vec<_> = view.and_then(|view| view.check_keys().err()).into_iter().collect();
-    Ok(Verified { verdict: log.verdict(), log, groups: None, unchecked: unchecked(&[], &missing)? })
+    Ok(Verified {
+        verdict: log.verdict(),
+        log,
+        groups: None,
+        unchecked: unchecked(&[], &missing)?,
+        viewed: None,
+    })
 }
 
 /// Says that `checks` were left out because of the codecs or keys that are `missing`. If keys were
@@ -270,7 +307,7 @@ fn verify_groups(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> 
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: None, problems };
     let unchecked = unchecked(&["the groups' states and the streams' names"], &found.unchecked)?;
-    Ok(Verified { log: found.log, verdict, groups: Some(groups), unchecked })
+    Ok(Verified { log: found.log, verdict, groups: Some(groups), unchecked, viewed: None })
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
@@ -283,7 +320,7 @@ fn verify_raft(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Re
     let groups = OfGroups { groups: found.groups, snapshots: Some(found.snapshots), problems };
     let checks = ["the groups' votes, commit indexes and members", "whether every snapshot exists"];
     let unchecked = unchecked(&checks, &found.unchecked)?;
-    Ok(Verified { log: found.log, verdict, groups: Some(groups), unchecked })
+    Ok(Verified { log: found.log, verdict, groups: Some(groups), unchecked, viewed: None })
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
@@ -344,7 +381,7 @@ mod tests {
             let disk = written.kill();
             disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Read, read), Fault::Os(5)));
             let disk: Arc<dyn Disk> = Arc::new(disk);
-            if let Ok(found) = verify(&disk, |_| {}) {
+            if let Ok(found) = verify_disk(&disk) {
                 assert!(found.groups.is_some() || found.verdict == Verdict::Damaged, "read {read}");
             }
         }

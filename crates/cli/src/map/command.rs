@@ -10,6 +10,7 @@ use crate::failure::Failure;
 use crate::map::Picture;
 use crate::open_log_view::Seen;
 use crate::output::{self, Format, say};
+use crate::verify::verify_for_display;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -21,8 +22,9 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
-    let Seen { found: picture, is_certain } = Picture::look(&args.dir)?;
-    let damage = Damage::of(&args.dir, Damage::default(), format)?;
+    let verified = verify_for_display(&args.dir)?;
+    let Seen { found: picture, is_certain } = Picture::look(&args.dir, &verified)?;
+    let damage = Damage::of(verified, Damage::default());
     let is_damaged = (is_certain && picture.is_damaged()) || !damage.is_none();
     if let Some(file) = &args.svg {
         output::file(file, &picture.svg())?;

@@ -21,17 +21,18 @@ pub(crate) use self::command::{Args, run};
 pub(crate) use self::model::Picture;
 use self::model::{CELLS, Cell, Kind, Strip};
 use crate::failure::Failure;
-use crate::open_log_view::{self, Seen};
+use crate::open_log_view::Seen;
 use crate::space_usage::{self, Groups, Liveness, liveness, size};
+use crate::verify::Verified;
 
 impl Picture {
     /// Reads the whole log in `dir`, skipping corrupt records. Works while a writer is running.
-    pub(crate) fn look(dir: &Path) -> Result<Seen<Picture>, Failure> {
-        let look = |log: &LogView| {
-            let (groups, wrong) = space_usage::groups(space_usage::kind(dir, log), log)?;
-            Picture::of(log, groups.filter(|_| log.damage().is_none() && wrong.is_empty()).as_ref())
+    pub(crate) fn look(dir: &Path, verified: &Verified) -> Result<Seen<Picture>, Failure> {
+        let look = |log: &LogView, kind| {
+            let (groups, wrong) = space_usage::groups(kind, log)?;
+            Picture::of(log, groups.filter(|_| log.damage().is_none() && wrong.is_empty()).as_ref(), verified)
         };
-        let mut seen = open_log_view::read_best_effort(dir, look, Picture::is_damaged)?;
+        let mut seen = verified.read(dir, look, Picture::is_damaged)?.with_warning();
         if !seen.is_certain {
             seen.found.title += ", uncertain: it was changing";
         }
@@ -40,7 +41,11 @@ impl Picture {
 
     /// Reads the whole log. `groups` determines liveness; pass `None` for a corrupt log, where it
     /// is unknown.
-    pub(crate) fn of(log: &LogView, groups: Option<&Groups>) -> Result<Picture, Failure> {
+    pub(crate) fn of(
+        log: &LogView,
+        groups: Option<&Groups>,
+        verified: &Verified,
+    ) -> Result<Picture, Failure> {
         let bar = crate::style::bar(log.segments().len() as u64, "segments");
         let mut picture = Picture {
             strips: Vec::new(),
@@ -49,7 +54,7 @@ impl Picture {
             title: format!("{} to LSN {}", log.uuid(), log.end_lsn()),
         };
         for segment in log.segments() {
-            picture.strips.push(strip(log, segment, groups)?);
+            picture.strips.push(strip(log, segment, groups, verified)?);
             bar.inc(1);
         }
         bar.finish_and_clear();
@@ -82,7 +87,12 @@ impl Picture {
     }
 }
 
-fn strip(log: &LogView, segment: &SegmentReader, groups: Option<&Groups>) -> Result<Strip, Failure> {
+fn strip(
+    log: &LogView,
+    segment: &SegmentReader,
+    groups: Option<&Groups>,
+    verified: &Verified,
+) -> Result<Strip, Failure> {
     let id = segment.id().get();
     let first = segment.first_lsn().get();
     // A torn tail lies after the segment's end.
@@ -98,8 +108,12 @@ fn strip(log: &LogView, segment: &SegmentReader, groups: Option<&Groups>) -> Res
     for cut in torn {
         strip.paint(cut.lsns.start.get(), cut.lsns.end.get(), Kind::Torn, None);
     }
-    for head in segment.salvage() {
-        match head.and_then(|head| segment.read_stored(head.lsn).map(|_| head)) {
+    let may_be_corrupt = !verified.has_intact_payloads();
+    for mut head in segment.salvage() {
+        if may_be_corrupt {
+            head = head.and_then(|head| segment.read_stored(head.lsn).map(|_| head));
+        }
+        match head {
             Ok(head) => {
                 let kind = match liveness(groups, &head) {
                     Liveness::Live => Kind::Live,

@@ -79,7 +79,7 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
         Condition::Unchanged
     } else {
         // An open does not read the segments that have a footer.
-        super::condition(args, format)?
+        super::condition(args)?
     };
     if format == Format::Json {
         let dir = found.as_ref().map(|standby| standby.dir.display().to_string());

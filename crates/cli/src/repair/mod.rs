@@ -48,7 +48,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let outcome = if applies {
         let undo_dir = undo_dir(args)?;
         let done = with_undo_hint(args, || planned.apply(consent, undo_dir.as_ref()))?;
-        Outcome { done: Some(done), condition: condition(args, format)? }
+        Outcome { done: Some(done), condition: condition(args)? }
     } else {
         Outcome { done: None, condition: condition_as_found(&planned)? }
     };
@@ -98,8 +98,8 @@ fn condition_as_found(planned: &Planned) -> Result<Condition, Failure> {
 }
 
 /// Verifies the repaired log, as `seawall verify` would.
-fn condition(args: &Args, format: Format) -> Result<Condition, Failure> {
-    let found = verify_disk(&log_and_undo_dirs::open(&args.dir)?, format)?;
+fn condition(args: &Args) -> Result<Condition, Failure> {
+    let found = verify_disk(&log_and_undo_dirs::open(&args.dir)?)?;
     Ok(match found.verdict {
         Verdict::Damaged => Condition::StillCorrupt,
         Verdict::Whole | Verdict::Cuts if found.is_complete() => Condition::Verifies,

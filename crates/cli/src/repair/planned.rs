@@ -49,10 +49,13 @@ fn rules(kind: Kind, log: &LogView) -> Result<Option<Rules>, Failure> {
 }
 
 /// The log's layer. If the log has no record left that shows it, the first source does.
-fn kind(dir: &Path, log: &LogView, sources: &[Arc<dyn Disk>]) -> Result<Kind, Failure> {
-    let kind = space_usage::kind(dir, log);
+fn kind(dir: &Path, log: &LogView, diagnosis: &Diagnosis) -> Result<Kind, Failure> {
+    let kind = match space_usage::may_be_of_groups(diagnosis.max_label_kind()) {
+        true => space_usage::kind(dir, log),
+        false => space_usage::likely_kind(dir, log),
+    };
     let has_records = || log.segments().iter().any(|segment| segment.salvage().any(|head| head.is_ok()));
-    Ok(match sources.first() {
+    Ok(match diagnosis.request().sources.first() {
         Some(source) if kind == Kind::Records && !has_records() => {
             space_usage::kind(source.path(), &open_log_view::decoding(LogView::open_damaged_on(source)?))
         }
@@ -118,7 +121,7 @@ impl Planned {
         let log = diagnosis.view()?;
         // Without the keys, no plan could show what it costs, or that a cheaper repair exists.
         log.check_keys()?;
-        let kind = kind(dir, &log, &diagnosis.request().sources)?;
+        let kind = kind(dir, &log, &diagnosis)?;
         let is_cut = diagnosis.request().only == Some(Only::Cut);
         for source in &diagnosis.request().sources {
             if LogView::open_damaged_on(source)?.uuid() != log.uuid() && kind == Kind::Records {
@@ -150,6 +153,7 @@ impl Planned {
             unfinished_losses,
             opened_before: match cut.filter(|_| is_cut) {
                 Some(cut) => cut.opens_as_it_is() && !plan.diagnosis().is_superblock_lost(),
+                None if plan.diagnosis().problems().is_empty() => !is_refused,
                 None => opens(&open(dir)?, kind, is_refused),
             },
             plan,

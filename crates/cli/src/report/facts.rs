@@ -8,10 +8,10 @@ use seawall::{LogView, Verdict};
 use crate::failure::Failure;
 use crate::groups::{self, Row};
 use crate::map::Picture;
-use crate::output::Format;
+use crate::open_log_view::Seen;
 use crate::repair::{self, Cost};
-use crate::space_usage::{self, Segment};
-use crate::{open_log_view, verify};
+use crate::space_usage::{self, Kind, Segment, Usage};
+use crate::verify;
 
 pub(super) struct Facts {
     pub(super) dir: PathBuf,
@@ -69,18 +69,18 @@ pub(super) struct Files {
 }
 
 impl Facts {
-    pub(super) fn of(dir: &Path, format: Format) -> Result<Facts, Failure> {
-        let found = verify::verify_with_progress(dir, format)?;
-        let contents =
-            match open_log_view::read_best_effort(dir, |log| Contents::of(dir, log), Contents::is_wrong) {
-                Ok(seen) => Ok(Contents { is_certain: seen.is_certain, ..seen.found }),
-                Err(Failure::Damaged(why)) => Err(why),
-                Err(e) => return Err(e),
-            };
-        let standby =
-            open_log_view::read(dir, |log| Ok::<_, Failure>(log.standby().map(Path::to_owned)), |_| false)
-                .ok()
-                .flatten();
+    pub(super) fn of(dir: &Path) -> Result<Facts, Failure> {
+        let found = verify::verify_for_display(dir)?;
+        let mut standby = None;
+        let look = |log: &LogView, kind| {
+            standby = log.standby().map(Path::to_owned);
+            Contents::of(log, kind, &found)
+        };
+        let contents = match found.read(dir, look, Contents::is_wrong).map(Seen::with_warning) {
+            Ok(seen) => Ok(Contents { is_certain: seen.is_certain, ..seen.found }),
+            Err(Failure::Damaged(why)) => Err(why),
+            Err(e) => return Err(e),
+        };
         let cost = if found.verdict == Verdict::Damaged { repair::cost(dir) } else { None };
         let layer = space_usage::files_of_raft(dir);
         let snapshots = layer.map_or_else(Files::default, |layer| {
@@ -119,12 +119,11 @@ fn path_of(dir: &Path) -> std::io::Result<PathBuf> {
 }
 
 impl Contents {
-    fn of(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
-        let (groups, wrong) = space_usage::groups(space_usage::kind(dir, log), log)?;
-        let (segments, _) = space_usage::segments(log, groups.as_ref())?;
+    fn of(log: &LogView, kind: Kind, verified: &verify::Verified) -> Result<Contents, Failure> {
+        let Usage { groups, segments, damage } = Usage::of(log, kind)?;
         let rows = groups.as_ref().map(|groups| groups::rows(groups, &segments));
-        let refused = log.damage().is_some() || !wrong.is_empty();
-        let map = Picture::of(log, groups.filter(|_| !refused).as_ref())?;
+        let refused = log.damage().is_some() || !damage.refused.is_empty();
+        let map = Picture::of(log, groups.filter(|_| !refused).as_ref(), verified)?;
         Ok(Contents { map, segments, groups: rows, refused, is_certain: true })
     }
 

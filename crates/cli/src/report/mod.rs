@@ -29,7 +29,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
-    let facts = Facts::of(&args.dir, format)?;
+    let facts = Facts::of(&args.dir)?;
     output::file(&args.html, &page::html(&facts))?;
     if format == Format::Json {
         let damaged = facts.found.verdict == Verdict::Damaged;

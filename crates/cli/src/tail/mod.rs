@@ -60,20 +60,21 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let begin = |log: &LogView| {
         let next = args.from.map_or_else(|| end(log), Lsn::new);
         dump::check_reached(whole(log)?, next)?;
-        Ok((args.filter.select(log)?, Progress { next, is_behind: false }))
+        let selection = args.filter.select(log, space_usage::likely_kind(&args.dir, log))?;
+        selection.check_group(log)?;
+        Ok((selection, Progress { next, is_behind: false }, log.clone()))
     };
-    let (selection, mut at) = open_log_view::read(&args.dir, begin, |_| false)?;
+    let (selection, mut at, log) = open_log_view::read(&args.dir, begin, |_| false)?;
+    let mut opened = Some(log);
     // Waiting for a writer is not work.
     progress::stop();
     let mut watch = Watch::default();
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut is_doubtful = false;
     while left > 0 {
-        let Poll { lines, seen, probes } = match open_log_view::read(
-            &args.dir,
-            |log| read_new_records(args, &selection, log, &at, left, format),
-            |_| false,
-        ) {
+        let read = |log: &LogView| read_new_records(args, &selection, log, &at, left, format);
+        let poll = open_log_view::read_from(opened.take(), &args.dir, read, |_| false);
+        let Poll { lines, seen, probes } = match poll.and_then(open_log_view::Seen::certain) {
             // Retry once: a read that races with the writer may fail spuriously, and the writer may
             // have rotated to a key that was added to the key file.
             Err(_) if !std::mem::replace(&mut is_doubtful, true) => {
@@ -160,7 +161,7 @@ fn read_new_records(
         next = next.max(newest.first_lsn());
     }
     let kind = if records.is_empty() { Kind::Records } else { space_usage::likely_kind(&args.dir, log) };
-    let streams = (kind == Kind::Groups).then(|| Streams::of(log, at.next)).flatten();
+    let streams = (kind == Kind::Groups).then(|| Streams::of(log, selection.group(), at.next)).flatten();
     let lines = records.into_iter().map(|(head, record)| match record {
         Ok(record) => {
             let entry = streams.as_ref().and_then(|streams| streams.entry(&head));

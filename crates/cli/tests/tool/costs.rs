@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use seawall::groups::GroupOptions;
 use seawall::{Batch, Options, Wal};
 
 use crate::read_counts::Reads;
@@ -25,14 +26,92 @@ fn plain_log(dir: &Path, segment_size: u64) -> u64 {
 }
 
 #[test]
-fn learning_the_kind_of_a_plain_log_takes_one_buffered_pass() {
+fn no_command_takes_a_pass_to_learn_that_a_log_is_plain() {
     let dir = tempfile::tempdir().unwrap();
-    let bytes = plain_log(dir.path(), 256 << 10);
+    let bytes = plain_log(dir.path(), 128 << 10);
     // Less than one more pass is left for opening the log.
-    for (command, passes) in [("verify", 2), ("inspect", 4)] {
+    for (command, passes) in [("verify", 1), ("repair", 1), ("inspect", 2), ("map", 2)] {
         let reads = Reads::of_command(&[command, dir.path().to_str().unwrap()]);
         println!("{command} of {bytes} bytes: {reads:?}");
         assert!(reads.calls < RECORDS / 50 && reads.bytes < (passes + 1) * bytes, "{command}: {reads:?}");
+    }
+}
+
+#[test]
+fn groups_are_found_after_any_number_of_own_records() {
+    let dir = tempfile::tempdir().unwrap();
+    let of_groups = tempfile::tempdir().unwrap();
+    let log = GroupOptions::new().open(of_groups.path()).unwrap();
+    log.create_group(7, None).unwrap();
+    let mut batch = Batch::new();
+    for _ in 0..1000 {
+        batch.push(b"own");
+    }
+    for record in log.wal().iter().map(Result::unwrap) {
+        batch.push_labelled(record.label().unwrap(), &[record.payload()]);
+    }
+    let wal = Wal::open(dir.path()).unwrap();
+    wal.commit(batch).unwrap();
+    wal.close().unwrap();
+    for (command, key, expected) in [("verify", "/groups/count", 1), ("groups", "/groups/0/group", 7)] {
+        let mut seawall = Command::new(env!("CARGO_BIN_EXE_seawall"));
+        let output = seawall.args([command, "--json"]).arg(dir.path()).output().unwrap();
+        let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(document.pointer(key), Some(&expected.into()), "{document}");
+    }
+}
+
+#[cfg(feature = "raft-protobuf")]
+mod of_raft {
+    use raft::eraftpb::{ConfState, Entry};
+    use seawall::raft::RaftOptions;
+
+    use super::*;
+
+    const GROUPS: u64 = 50;
+    const ENTRIES: u64 = 20_000;
+    /// It has no record after its creation.
+    const IDLE_GROUP: u64 = 99;
+
+    /// Writes unapplied entries, in turn for each group. Returns the log's size in bytes.
+    fn raft_log(dir: &Path) -> u64 {
+        let wal = Options::new().segment_size(128 << 10).compression(seawall::Compression::Never);
+        let log = RaftOptions::new().first_start(true).node_id(1).wal(wal).open(dir).unwrap();
+        for group in (1..=GROUPS).chain([IDLE_GROUP]) {
+            log.create_group(group, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
+        }
+        for index in 1..=ENTRIES / GROUPS {
+            let entries = [Entry { index, term: 1, data: vec![7; 200].into(), ..Entry::default() }];
+            let mut batch = log.batch();
+            for group in 1..=GROUPS {
+                batch.append(group, &entries).unwrap();
+            }
+            log.commit(batch).unwrap();
+        }
+        log.close().unwrap();
+        log.wal().durable_lsn().get()
+    }
+
+    #[test]
+    fn plans_and_dumps_read_only_what_they_need() {
+        let dir = tempfile::tempdir().unwrap();
+        let bytes = raft_log(dir.path());
+        let mut too_costly = Vec::new();
+        let mut check = |line: &str, status, passes: f64| {
+            let args: Vec<_> = line.split(' ').chain(dir.path().to_str()).collect();
+            let reads = Reads::of_command_with_status(&args, status);
+            let measured = reads.bytes as f64 / bytes as f64;
+            println!("{line}: {measured:.2} passes, {reads:?}");
+            if measured > passes || reads.calls > ENTRIES / 4 {
+                too_costly.push(format!("{line}: {measured:.2} passes, {reads:?}"));
+            }
+        };
+        check(&format!("dump --group {IDLE_GROUP}"), 0, 0.5);
+        check("dump --group 99999", 2, 0.5);
+        check("dump --index 400", 0, 1.7);
+        check("recover --all-groups --voters 1", 0, 3.0);
+        check("repair", 0, 2.0);
+        assert!(too_costly.is_empty(), "{too_costly:#?}");
     }
 }
 

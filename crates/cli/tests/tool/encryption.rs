@@ -368,6 +368,35 @@ fn an_archive_restores_without_the_key_and_a_whole_cluster_with_it() {
 }
 
 #[test]
+fn an_archive_with_a_snapshot_list_is_checked_and_restored() {
+    let site = Site::with_nodes(&[1]);
+    let log = site.open(1, "log-1");
+    let mut archiver = Archiver::new(&log, Arc::new(Directory::open(site.path("archive")).unwrap()));
+    let members = ConfState::from((vec![1], vec![]));
+    for id in 100..120 {
+        let group = log.create_group(id, members.clone()).unwrap();
+        let mut batch = log.batch();
+        batch.append(id, &[Entry { index: 1, term: 1, ..Entry::default() }]).unwrap();
+        batch.set_hard_state(id, &HardState { term: 1, commit: 1, ..HardState::default() }).unwrap();
+        batch.set_applied(id, 1, 1).unwrap();
+        log.commit(batch).unwrap();
+        group.save_snapshot(1, members.clone(), MARKER.as_bytes()).unwrap();
+        if id >= 117 {
+            archiver.save().unwrap();
+        }
+    }
+    assert!(site.path("archive/files/lists").is_dir());
+    site.says(0, "archive keys archive", &site.key_id(1));
+    site.says(0, "archive verify archive --key-file keys-1", "every restore point can be restored");
+    site.run(0, "archive restore archive member");
+    assert!(!site.path("member/lists").exists());
+    site.says(0, "verify member --key-file keys-1", "the log is intact");
+    let names = |dir| files_in(&site.path(dir)).into_keys().collect::<Vec<_>>();
+    assert_eq!(names("member/snapshots"), names("log-1/snapshots"));
+    site.assert_no_plain_text();
+}
+
+#[test]
 fn upgrade_writes_an_encrypted_log() {
     let site = Site::with_nodes(&[]);
     site.run(0, "key new keys-1");

@@ -17,13 +17,23 @@ impl Reads {
         Reads::parse(&std::fs::read_to_string(format!("/proc/{id}/io")).unwrap())
     }
 
-    /// Runs the CLI, which must succeed. A shell's counters include those of its finished children.
+    /// Runs the CLI, which must succeed.
     pub fn of_command(args: &[&str]) -> Reads {
-        let script = "\"$@\" >/dev/null && cat /proc/$$/io; exit $?";
+        Reads::of_command_with_status(args, 0)
+    }
+
+    /// A shell's counters include those of its finished children.
+    pub fn of_command_with_status(args: &[&str], status: i32) -> Reads {
+        let script = "\"$@\" >/dev/null; status=$?; cat /proc/$$/io; exit $status";
         let mut shell = Command::new("sh");
         let output =
             shell.args(["-c", script, "sh", env!("CARGO_BIN_EXE_seawall")]).args(args).output().unwrap();
-        assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert_eq!(
+            output.status.code(),
+            Some(status),
+            "{args:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         Reads::parse(&String::from_utf8(output.stdout).unwrap())
     }
 
