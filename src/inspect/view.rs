@@ -26,7 +26,7 @@ use crate::wal::segment::{Segment, SegmentReader, SuperblockFile, last_block_end
 /// read as corrupt, and [`LogView::has_released`] tells that from real corruption. The same can
 /// happen to the last records after the writer recovers from a crash or fails over, which moves
 /// them to another segment.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct LogView {
     uuid: LogUuid,
     owner: Option<u64>,

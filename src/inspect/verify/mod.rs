@@ -72,7 +72,12 @@ pub fn verify_on_with(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)
 
 /// All corruption in the log. A torn tail is not corruption.
 pub(crate) fn damage_on(disk: &Arc<dyn Disk>, intact: &mut IntactSegments) -> Result<Vec<Corruption>> {
-    check_until_certain(disk, intact, |_| {}).map(|report| report.problems)
+    report_on(disk, intact).map(|report| report.problems)
+}
+
+/// Like [`verify_on`], but does not wait to see whether a torn tail is being written.
+pub(crate) fn report_on(disk: &Arc<dyn Disk>, intact: &mut IntactSegments) -> Result<VerifyReport> {
+    check_until_certain(disk, intact, |_| {})
 }
 
 /// The corruption that the log would have with this superblock. One pass is enough, because a log
