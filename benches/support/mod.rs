@@ -3,12 +3,10 @@
 //! A benchmark creates its log at the first use, so that a filter or `--list` skips that too.
 #![allow(dead_code)] // each benchmark uses its part
 
-use std::path::Path;
 use std::time::Duration;
 
 use criterion::Criterion;
-use seawall::{Options, Wal};
-use seawall_test_support::copy::copy_log;
+use seawall::Wal;
 use tempfile::TempDir;
 
 /// Size of most records in bytes.
@@ -33,12 +31,8 @@ pub struct Log {
 impl Log {
     /// With the default options.
     pub fn new() -> Self {
-        Self::with(&Options::new())
-    }
-
-    pub fn with(options: &Options) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        Log { wal: options.open(dir.path()).unwrap(), dir, writes: 0 }
+        Log { wal: Wal::open(dir.path()).unwrap(), dir, writes: 0 }
     }
 
     /// Releases old records now and then, so that a long run stays within a few segments.
@@ -75,11 +69,4 @@ impl Pick {
         self.0 ^= self.0 << 17;
         self.0 % n
     }
-}
-
-/// Copies the files of a directory as a killed process leaves them.
-pub fn copy(from: &Path) -> TempDir {
-    let to = tempfile::tempdir().unwrap();
-    copy_log(from, to.path());
-    to
 }
