@@ -82,3 +82,31 @@ fn finding_the_last_block_reads_no_earlier_one() {
     println!("{size} bytes: {cost:?}");
     assert!(cost.bytes_read < size * 6, "{cost:?}");
 }
+
+#[test]
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+fn the_forced_recoveries_of_many_groups_share_their_syncs() {
+    use seawall::raft::RaftOptions;
+    use seawall::raft::lost_quorum::{NewMembers, Survey};
+
+    let _alone = ALONE.lock();
+    let syncs_for = |groups| {
+        let dir = quick_dir();
+        let meter = Meter::default();
+        let disk = meter.disk(dir.path());
+        let options = RaftOptions::new().first_start(true).node_id(1).wal(options(1 << 20));
+        let log = options.clone().open_on(disk.clone()).unwrap();
+        let mut batch = log.batch();
+        let members = seawall_test_support::raft::conf(&[1, 2, 3]);
+        (1..=groups).for_each(|id| batch.create_group(id, &members).unwrap());
+        log.commit(batch).unwrap();
+        drop(log);
+        let survey = Survey::of(&disk, &options).unwrap();
+        let alone = NewMembers::voters([1]);
+        let recoveries: Vec<_> = survey.replicas().map(|replica| replica.recovery(&alone).unwrap()).collect();
+        meter.cost_of(|| drop(survey.apply(&recoveries, None).unwrap())).syncs
+    };
+    let (few, many) = (syncs_for(10), syncs_for(210));
+    println!("{few} syncs for 10 groups, {many} for 210");
+    assert!(many < few + 10);
+}

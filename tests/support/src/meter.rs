@@ -15,12 +15,15 @@ use crate::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 pub struct Meter {
     calls: Arc<AtomicU64>,
     bytes_read: Arc<AtomicU64>,
+    syncs: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
 pub struct Cost {
     pub calls: u64,
     pub bytes_read: u64,
+    /// The calls of `fdatasync`.
+    pub syncs: u64,
 }
 
 impl Meter {
@@ -36,10 +39,12 @@ impl Meter {
     pub fn cost_of(&self, work: impl FnOnce()) -> Cost {
         self.calls.store(0, Ordering::Relaxed);
         self.bytes_read.store(0, Ordering::Relaxed);
+        self.syncs.store(0, Ordering::Relaxed);
         work();
         Cost {
             calls: self.calls.load(Ordering::Relaxed),
             bytes_read: self.bytes_read.load(Ordering::Relaxed),
+            syncs: self.syncs.load(Ordering::Relaxed),
         }
     }
 }
@@ -57,6 +62,7 @@ impl Interceptor for Meter {
     }
 
     fn sync_data(&self, _: &Arc<dyn File>, _: &str) -> io::Result<()> {
+        self.syncs.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 

@@ -75,7 +75,7 @@ use crate::raft::store::log::RaftLog;
 use crate::raft::store::member_id::{check_member, stored_member};
 use crate::raft::store::options::RaftOptions;
 use crate::repair::{OfflineLog, Repaired};
-use crate::{LogView, SegmentReader};
+use crate::{Flush, LogView, SegmentReader};
 
 pub use crate::raft::store::state::ForcedConf;
 #[doc(hidden)]
@@ -209,8 +209,9 @@ impl Survey {
             log.save(&again.view, undo_dir, &untouched, &[files_beside_the_log()]).map_err(Error::from)?;
         let log = RaftLog::open_offline(log, &self.options, &again.view)?;
         for recovery in recoveries {
-            log.commit(recovery_batch(&log, recovery)?)?;
+            drop(log.submit_with(recovery_batch(&log, recovery)?, Flush::WithNext)?);
         }
+        log.sync()?;
         let done = saved.finish(Repaired::nothing()).map_err(Error::from)?;
         log.close()?;
         Ok(done)
