@@ -41,6 +41,13 @@ pub(crate) enum Step {
     Print(u64),
 }
 
+impl Step {
+    /// Reads this many bytes of a log as records, whether they are entries or metadata.
+    pub(crate) fn read_bytes(bytes: u64) -> Step {
+        Step::Read(bytes / PAYLOAD as u64)
+    }
+}
+
 /// The data that the steps read, prepared before anything is measured.
 pub(crate) struct Baseline {
     file: File,

@@ -36,7 +36,8 @@ pub(crate) const CASES: &[Case] = &[
             Layer::Raft => drop(RaftView::of(&view).unwrap()),
             _ => drop(GroupView::of(&view).unwrap()),
         })
-    }),
+    })
+    .needs_more("`GroupView::of` trusts no footer, and so reads the header of every record"),
     case("verify", ALL, |run| {
         let (disk, options) = (disk(&run.dir()), run.kind.options());
         run.measure(&verify_job(run), || match run.kind.layer {
@@ -99,7 +100,7 @@ fn view(run: &Run<'_>) -> LogView {
 /// Finds the end of the log. Only a checksum of each record in the newest segment shows where the
 /// intact ones end.
 pub(crate) fn end_job(run: &Run<'_>) -> [Step; 2] {
-    [Seek(run.segments), Read(run.records * run.newest_bytes / run.bytes)]
+    [Seek(run.segments), Step::read_bytes(run.newest_bytes)]
 }
 
 /// Finds the end of the log, and each group's entries in each segment.
@@ -110,7 +111,7 @@ pub(crate) fn view_job(run: &Run<'_>) -> Vec<Step> {
 
 /// Checks every record, and finds each entry's group.
 pub(crate) fn verify_job(run: &Run<'_>) -> [Step; 2] {
-    [Read(run.records), Index(if run.kind.has_many { run.records } else { 0 })]
+    [Step::read_bytes(run.bytes), Index(if run.kind.has_many { run.records } else { 0 })]
 }
 
 /// Copies the log, and checks the records of the copy.

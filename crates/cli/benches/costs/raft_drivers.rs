@@ -16,7 +16,7 @@ use crate::logs::Interface::{self, Async, Blocking};
 use crate::logs::{BATCH, Log, block_on, payload, raft_entry, raft_options};
 use crate::report::Outcome;
 use crate::run::{Case, Run, case};
-use crate::writes::purge_job;
+use crate::writes::{PREALLOCATES, purge_job};
 
 pub(crate) const CASES: &[Case] = &[
     case("ReadyLoop: start, elect and replay", "raft", |run| {
@@ -36,7 +36,8 @@ pub(crate) const CASES: &[Case] = &[
                 assert!(ReadyLoop::run_all(&mut Ignore, busy, 0).is_empty());
             }
         })
-    }),
+    })
+    .needs_more(PREALLOCATES),
     case("ReadyLoop: next", "raft-few", |run| one_ready_loop(run, Blocking)),
     case("ReadyLoop: next, async", "raft-few", |run| one_ready_loop(run, Async)),
     case("Node: propose and drive", "raft-few", |run| one_node(run, Blocking)),

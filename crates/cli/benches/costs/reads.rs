@@ -7,12 +7,15 @@ use std::time::SystemTime;
 use raft::Storage as _;
 use seawall::Lsn;
 
-use crate::baseline::Step::{Index, Read, Seek};
+use crate::baseline::Step::{self, Index, Read, Seek};
 use crate::logs::{Layer, Log, block_on, scattered, with_groups};
 use crate::run::{ALL, Case, GROUPED, Run, case};
 
 /// The calls of a case that asks for little, whatever the size of the log.
 const FEW: u64 = 2000;
+
+const FINDS_BLOCK: &str =
+    "an iterator needs its block's header, which lies up to one batch before the record";
 
 pub(crate) const CASES: &[Case] = &[
     case("iterate", "plain", |run| run.measure_on(&[Read(run.records)], |log| drain(log.wal().iter()))),
@@ -33,7 +36,8 @@ pub(crate) const CASES: &[Case] = &[
         run.measure_on(&[Seek(FEW)], |log| {
             lsns.iter().for_each(|lsn| drain(log.wal().iter_from(*lsn).take(1)))
         })
-    }),
+    })
+    .needs_more(FINDS_BLOCK),
     case("read every group", GROUPED, |run| {
         let read = |log: &Log| (1..=run.groups).for_each(|id| log.read(id, 0..run.records / run.groups));
         // The records of a small group are scattered over the log.
@@ -101,7 +105,7 @@ pub(crate) const CASES: &[Case] = &[
         run.measure_on(&[Read(run.records)], |log| log.wal().key_usage().unwrap())
     }),
     case("scrub", GROUPED, |run| {
-        run.measure_on(&[Read(run.records)], |log| with_groups!(log, |log| log.scrub().unwrap()))
+        run.measure_on(&[Step::read_bytes(run.bytes)], |log| with_groups!(log, |log| log.scrub().unwrap()))
     }),
 ];
 

@@ -14,12 +14,21 @@ use crate::offline::view_job;
 use crate::report::Outcome;
 use crate::run::{ALL, Case, GROUPED, MANY, Run, case, copy_durably};
 
+/// Beyond its baseline's bytes, such a case moves about the size of the segments that it begins.
+pub(crate) const PREALLOCATES: &str = "a growing log zero-fills its next segment, or reads it into the page \
+    cache, so that no commit waits for that; `--bench filling` shows the gain. That explains bytes and syncs";
+
+const BEGINS_SEGMENT: &str = "each open begins a segment; the header of `wal::recovery` says why";
+
 pub(crate) const CASES: &[Case] = &[
-    case("commit batches", ALL, |run| commit_batches(run, run.kind.options(), Blocking)),
-    case("commit batches, async", ALL, |run| commit_batches(run, run.kind.options(), Async)),
+    case("commit batches", ALL, |run| commit_batches(run, run.kind.options(), Blocking))
+        .needs_more(PREALLOCATES),
+    case("commit batches, async", ALL, |run| commit_batches(run, run.kind.options(), Async))
+        .needs_more(PREALLOCATES),
     case("commit batches with a standby", "raft-few", |run| {
         commit_batches(run, run.kind.options().standby(run.empty_dir()), Blocking)
-    }),
+    })
+    .needs_more(PREALLOCATES),
     case("commit single records", ALL, |run| commit_singly(run, Blocking)),
     case("commit single records, async", "plain raft", |run| commit_singly(run, Async)),
     case("write without a sync", "plain streams", |run| {
@@ -36,7 +45,8 @@ pub(crate) const CASES: &[Case] = &[
             (0..run.records / 10).for_each(|number| drop(write(number)));
             log.wal().sync().unwrap();
         })
-    }),
+    })
+    .needs_more(PREALLOCATES),
     case("append beside waiting consumers", "streams-many", append_beside_consumers),
     case("open", ALL, |run| {
         let dir = run.copy();
@@ -54,10 +64,12 @@ pub(crate) const CASES: &[Case] = &[
         log.write(run.records..run.records + BATCH, BATCH, Blocking);
         run.measure(&[Files(1)], || log.close())
     }),
-    case("open, append and close, repeatedly", "plain-encrypted", |run| runs_of_a_tool(run, false)),
+    case("open, append and close, repeatedly", "plain-encrypted", |run| runs_of_a_tool(run, false))
+        .needs_more(BEGINS_SEGMENT),
     case("open, append, checkpoint and close, repeatedly", "plain-encrypted", |run| {
         runs_of_a_tool(run, true)
-    }),
+    })
+    .needs_more(BEGINS_SEGMENT),
     case("checkpoint", "plain", |run| {
         let log = run.open_copy();
         let step = (run.records / run.repeats()) as usize;
