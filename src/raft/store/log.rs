@@ -126,7 +126,7 @@ impl RaftLog {
         self.create(id, at, &Fixed::starting_after(at, self.shared.providers().policy()), conf)
     }
 
-    /// Like [`RaftLog::create_group_behind`], or at the start of a log, but does not wait for a sync.
+    /// Creates a group whose entries follow `after`, and does not wait for a sync.
     pub(in crate::raft) fn submit_group(
         &self,
         id: u64,

@@ -9,8 +9,8 @@
 //! `TMPDIR` chooses the device.
 //!
 //! All figures include the log's background threads. Reads through a mapping appear only in the CPU
-//! time. Counting syncs and all system calls needs root and `tracefs`; otherwise only the calls that
-//! read or write are counted. The library has the features of the tests, such as `metrics`.
+//! time. Counting syncs and all system calls needs root and `tracefs`; otherwise only the calls
+//! that read or write are counted. The library has the features of the tests, such as `metrics`.
 
 cfg_select! {
     target_os = "linux" => {

@@ -56,7 +56,7 @@ impl Probe {
     fn totals_when_idle(&self) -> Cost {
         loop {
             let totals = self.totals();
-            std::thread::sleep(Duration::from_millis(8));
+            std::thread::sleep(Duration::from_millis(15));
             let later = self.totals();
             if later.bytes_written == totals.bytes_written && later.cpu_micros - totals.cpu_micros < 1000 {
                 return totals;
