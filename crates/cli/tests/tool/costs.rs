@@ -29,11 +29,14 @@ fn plain_log(dir: &Path, segment_size: u64) -> u64 {
 fn no_command_takes_a_pass_to_learn_that_a_log_is_plain() {
     let dir = tempfile::tempdir().unwrap();
     let bytes = plain_log(dir.path(), 128 << 10);
-    // Less than one more pass is left for opening the log.
+    // Half a pass is left for opening the log.
     for (command, passes) in [("verify", 1), ("repair", 1), ("inspect", 2), ("map", 2)] {
         let reads = Reads::of_command(&[command, dir.path().to_str().unwrap()]);
         println!("{command} of {bytes} bytes: {reads:?}");
-        assert!(reads.calls < RECORDS / 50 && reads.bytes < (passes + 1) * bytes, "{command}: {reads:?}");
+        assert!(
+            reads.calls < RECORDS / 50 && reads.bytes < passes * bytes + bytes / 2,
+            "{command}: {reads:?}"
+        );
     }
 }
 
