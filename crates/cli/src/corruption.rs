@@ -21,8 +21,8 @@ impl Damage {
         self.places.is_empty() && self.refused.is_empty()
     }
 
-    /// The problems that verification has `found`. If it has found none, returns `met`, the problems
-    /// that the command itself ran into.
+    /// The problems that verification has `found`. If it has found none, returns `met`, the
+    /// problems that the command itself ran into.
     pub(crate) fn of(found: Verified, met: Damage) -> Damage {
         let mut damage = Damage { places: found.log.problems, refused: Vec::new() };
         for problem in found.groups.into_iter().flat_map(|of| of.problems) {

@@ -129,13 +129,7 @@ pub(super) fn link(
     snapshots_since: Option<Lsn>,
 ) -> Result<Linked> {
     let before = previous.map(|previous| &previous.manifest);
-    let archived = before.map_or(&[][..], |before| &before.contents.side_files);
-    // A snapshot list does not keep the order.
-    let has_same_snapshots = contents.replaced.is_empty()
-        && BTreeSet::from_iter(&contents.side_files) == BTreeSet::from_iter(archived);
-    let has_retained = previous.zip(snapshots_since).is_some_and(|(previous, since)| since <= previous.base);
-    let knows_archived = before.is_none_or(|before| before.contents.unread_list().is_none());
-    let has_all_snapshots = knows_archived && (has_same_snapshots || has_retained);
+    let has_all_snapshots = has_all_snapshots(contents, previous, snapshots_since);
     let is_linked = contents.link_to(before.map(|before| &before.contents), |_| first_pages(capture))?;
     let mut link = match (is_linked, has_all_snapshots) {
         (false, _) => Link::Gap,
@@ -193,6 +187,21 @@ pub(super) fn link(
     let is_timed = times.are_plausible && earliest <= now && link != Link::Gap && !is_older_copy;
     let first_write = is_timed.then_some(times.first.unwrap_or(now)).filter(|second| *second > Seconds::ZERO);
     Ok(Linked { link, first_write, tail, has_shared_block })
+}
+
+/// Whether the archive gets every snapshot that the log has had since `previous`.
+fn has_all_snapshots(contents: &Contents, previous: Option<&Previous>, retained_since: Option<Lsn>) -> bool {
+    let Some(previous) = previous else {
+        return contents.replaced.is_empty() && contents.side_files.is_empty();
+    };
+    let archived = &previous.manifest.contents;
+    if archived.unread_list().is_some() {
+        return false;
+    }
+    // A snapshot list does not keep the order.
+    let is_unchanged = contents.replaced.is_empty()
+        && BTreeSet::from_iter(&contents.side_files) == BTreeSet::from_iter(&archived.side_files);
+    is_unchanged || retained_since.is_some_and(|since| since <= previous.base)
 }
 
 /// Checks that the timestamps of the blocks since the previous restore point never decrease, and
