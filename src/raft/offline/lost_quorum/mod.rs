@@ -75,7 +75,7 @@ use crate::raft::store::log::RaftLog;
 use crate::raft::store::member_id::{check_member, stored_member};
 use crate::raft::store::options::RaftOptions;
 use crate::repair::{OfflineLog, Repaired};
-use crate::{LogView, SegmentReader};
+use crate::{Flush, LogView, SegmentReader};
 
 pub use crate::raft::store::state::ForcedConf;
 #[doc(hidden)]
@@ -136,15 +136,16 @@ impl Survey {
             (groups, _) => groups?,
         };
         let directory = replica_state::Directory(fingerprint_of(&**disk)?);
+        let is_surveyed = |id: &u64| only.as_ref().is_none_or(|only| only.contains(id));
+        let surveyed: Vec<_> = groups.contents().filter(|(id, _)| is_surveyed(id)).collect();
+        let changes = replica_state::ConfChanges::read(&view, &surveyed)?;
         let mut replicas = BTreeMap::new();
-        for (id, contents) in groups.contents() {
-            if only.as_ref().is_none_or(|only| only.contains(&id)) {
-                if let (None, Some(node)) = (view.owner(), node) {
-                    check_member(id, contents, node)?;
-                }
-                let member = node.or(stored_member(id, contents)?);
-                replicas.insert(id, Replica::of(id, contents, &view, member, directory)?);
+        for (id, contents) in surveyed {
+            if let (None, Some(node)) = (view.owner(), node) {
+                check_member(id, contents, node)?;
             }
+            let member = node.or(stored_member(id, contents)?);
+            replicas.insert(id, Replica::of(id, contents, &changes, &view, member, directory)?);
         }
         Ok(Survey { disk: Arc::clone(disk), options: options.clone(), view, groups, node, only, replicas })
     }
@@ -208,8 +209,9 @@ impl Survey {
             log.save(&again.view, undo_dir, &untouched, &[files_beside_the_log()]).map_err(Error::from)?;
         let log = RaftLog::open_offline(log, &self.options, &again.view)?;
         for recovery in recoveries {
-            log.commit(recovery_batch(&log, recovery)?)?;
+            drop(log.submit_with(recovery_batch(&log, recovery)?, Flush::WithNext)?);
         }
+        log.sync()?;
         let done = saved.finish(Repaired::nothing()).map_err(Error::from)?;
         log.close()?;
         Ok(done)
