@@ -1,4 +1,4 @@
-//! Measures the table of totals in `docs/operate/disk-usage.md`, with the default options.
+//! Measures the totals in `docs/operate/disk-usage.md`, with the default options.
 
 use std::path::Path;
 use std::sync::Arc;

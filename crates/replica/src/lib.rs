@@ -54,7 +54,7 @@
 //! and of every snapshot.
 //!
 //! The manual has tutorials for a three-process service (`docs/start/service.md`) and for founding
-//! a cluster (`docs/start/cluster.md`). The pages in `docs/service` cover one task each.
+//! a cluster (`docs/start/cluster.md`). The pages in `docs/service` have the rest.
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]

@@ -19,7 +19,7 @@ seawall_poisonings_total Failed writes or syncs that have poisoned the log.
 seawall_records_total Records that were committed.
 seawall_recoveries_total Opens of a log that was not closed cleanly.
 seawall_rotations_total Rotations to a new segment.
-seawall_scrub_errors_total Passes of the scrubber that have failed.
+seawall_scrub_errors_total Corrupt files that the scrubber has found, counted in each pass.
 seawall_scrubbed_bytes_total Bytes that the scrubber has verified.
 seawall_segment_waits_total Writes that have waited for the next segment.
 seawall_segments_prepared_total Segments that were preallocated.
