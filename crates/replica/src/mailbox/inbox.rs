@@ -1,4 +1,4 @@
-//! A driver's inbox: a channel that carries batches of events, and is limited by their number.
+//! A driver's inbox: a channel that carries batches of events, up to a total number of events.
 //!
 //! A connection hands over the frames of one read together, so the cost of crossing to the driver's
 //! task does not grow with the groups.
@@ -43,7 +43,14 @@ fn space_for<T>(events: &[T]) -> u32 {
 impl<T> InboxSender<T> {
     /// Waits for space. The events are dropped if the driver has stopped.
     pub(crate) async fn send(&self, events: Vec<T>) {
-        if let Ok(space) = Arc::clone(&self.space).acquire_many_owned(space_for(&events)).await {
+        let count = space_for(&events);
+        // tokio makes a task yield after 128 calls that can wait. On a busy runtime, a connection
+        // would then deliver fewer heartbeats than many drivers produce, and never catch up.
+        let space = match Arc::clone(&self.space).try_acquire_many_owned(count) {
+            Ok(space) => Ok(space),
+            Err(_) => Arc::clone(&self.space).acquire_many_owned(count).await,
+        };
+        if let Ok(space) = space {
             drop(self.batches.send(Batch { events, _space: space }));
         }
     }
@@ -114,6 +121,20 @@ mod tests {
         assert_eq!(drivers[0].1.try_recv().unwrap().events, [0, 2, 4]);
         assert_eq!(drivers[1].1.try_recv().unwrap().events, [1, 3, 5]);
         assert!(drivers.iter().all(|(_, inbox)| inbox.is_empty()));
+    }
+
+    #[tokio::test]
+    async fn a_connection_fills_the_inboxes_before_it_yields() {
+        let drivers: Vec<_> = (0..16).map(|_| inbox()).collect();
+        let other_task = tokio::spawn(async {});
+        let mut batches = Batches::default();
+        for (count, (driver, _)) in drivers.iter().cycle().take(16 * CAPACITY as usize).enumerate() {
+            assert!(!other_task.is_finished(), "it has yielded after {count} events");
+            batches.push(driver, ());
+            if batches.is_full() {
+                batches.flush().await;
+            }
+        }
     }
 
     #[tokio::test(start_paused = true)]
