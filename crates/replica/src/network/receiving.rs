@@ -137,13 +137,13 @@ async fn read(
     loop {
         let frame = match first_frame(from.buffer()) {
             // A frame that is in the buffer needs neither a copy nor a timer.
-            Some(body) => {
-                let frame = decode(body)?;
+            Some(body) if let Ok(frame) = decode(body) => {
                 let length = size_of::<u32>() + body.len();
                 from.consume(length);
                 frame
             }
-            None => {
+            // An invalid frame fails here, after those before it have been delivered.
+            _ => {
                 deliveries.flush().await;
                 read_frame(&mut from, MAX_FRAME, &mut bytes, CALLER_DEAD_AFTER).await?;
                 decode(&bytes)?

@@ -35,6 +35,18 @@ async fn every_member_answers_and_reads_what_was_answered() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_append_that_is_read_together_with_an_invalid_frame_is_stored() {
+    let cluster = Cluster::of_three(1).await;
+    let leader = cluster.settle().await;
+    let command = u64::from_le_bytes(*b"farewell");
+    cluster.mesh.garble_after(command.to_le_bytes());
+    let _proposal = cluster.replica(leader).submit(Note(command, 0)).unwrap();
+    let follower = cluster.replica(others(leader).0);
+    status_when(follower, |status| status.leader.is_some_and(|id| id != leader)).await;
+    assert_eq!(follower.read(|journal| journal.0.clone()).await.unwrap(), [command]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn messages_are_lost_duplicated_and_reordered() {
     for seed in 0..3 {
         let cluster = Cluster::of_three(seed).await;

@@ -33,6 +33,8 @@ struct Links {
     bandwidth: Option<u32>,
     /// The time that opening a connection takes.
     connect_time: Duration,
+    /// See [`Mesh::garble_after`].
+    last_words: Option<[u8; 8]>,
     random: u64,
     frames: u64,
     /// The addresses that any host has tried to connect to.
@@ -86,6 +88,19 @@ impl Mesh {
 
     pub fn cut(&self, address: &str) {
         self.0.lock().cut.insert(address.to_owned());
+    }
+
+    /// Follows the next frame that has these bytes with an invalid one, and cuts its sender off.
+    pub fn garble_after(&self, bytes: [u8; 8]) {
+        self.0.lock().last_words = Some(bytes);
+    }
+
+    fn garble(&self, sender: &str, frame: &mut Vec<u8>) {
+        let mut links = self.0.lock();
+        if links.last_words.take_if(|words| frame.array_windows().any(|bytes| bytes == words)).is_some() {
+            frame.extend([1, 0, 0, 0, u8::MAX]);
+            links.cut.insert(sender.to_owned());
+        }
     }
 
     /// Adds latency to every frame to or from this address.
@@ -186,6 +201,7 @@ impl Mesh {
                     Fate::Delivered => {}
                 }
                 frame.append(&mut held);
+                self.garble(&ends[0], &mut frame);
                 let at = Instant::now() + self.delay(&ends);
                 line.send((at, frame)).map_err(|_| io::ErrorKind::BrokenPipe)?;
             }
