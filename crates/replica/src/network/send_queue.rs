@@ -1,11 +1,12 @@
 //! The frames that wait for one connection to a peer.
 //!
 //! A frame is encoded as it is queued, and the connection's task takes whole chunks of frames. A
-//! driver thus hands over one buffer for each peer and turn, however many groups have a message.
+//! driver thus hands over one buffer for each peer and turn, however many groups have a message,
+//! unless the frames fill a chunk.
 
 use std::collections::{HashSet, VecDeque};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::Notify;
 
@@ -84,7 +85,7 @@ impl SendQueue {
     pub(super) fn push(&self, frame: &Frame) -> bool {
         let weight = frame.weight();
         let key = if weight >= LARGE { Key::of(frame) } else { None };
-        let state = &mut *self.state.lock();
+        let mut state = self.state.lock();
         // On a slow link, retransmissions would queue up behind the copy that is still being
         // written.
         if key.is_some_and(|key| state.large.contains(&key)) {
@@ -94,26 +95,32 @@ impl SendQueue {
         if is_too_heavy || state.frames == MAX_FRAMES {
             return false;
         }
-        let chunk = match state.chunks.back_mut() {
-            Some(last) if last.weight < CHUNK => last,
-            _ => state
-                .chunks
-                .push_back_mut(Chunk { bytes: std::mem::take(&mut state.spare), ..Chunk::default() }),
-        };
-        if frame.encode(&mut chunk.bytes).is_err() {
-            return false;
-        }
-        chunk.frames += 1;
-        chunk.weight += weight;
-        chunk.large.extend(key);
         state.frames += 1;
         state.weight += weight;
         state.large.extend(key);
+        let encoded;
+        let chunk = if weight >= CHUNK {
+            // The copy takes milliseconds, and every driver needs the lock to end its turn.
+            let mut bytes = Vec::with_capacity(weight);
+            encoded = MutexGuard::unlocked(&mut state, || frame.encode(&mut bytes));
+            state.chunks.push_back_mut(Chunk { bytes, ..Chunk::default() })
+        } else {
+            let State { chunks, spare, .. } = &mut *state;
+            let chunk = match chunks.back_mut() {
+                Some(last) if last.weight < CHUNK => last,
+                _ => chunks.push_back_mut(Chunk { bytes: std::mem::take(spare), ..Chunk::default() }),
+            };
+            encoded = frame.encode(&mut chunk.bytes);
+            chunk
+        };
+        chunk.frames += 1;
+        chunk.weight += weight;
+        chunk.large.extend(key);
         if chunk.weight >= CHUNK {
             // A long turn must not fill the queue while the connection is idle.
             self.has_chunks.notify_one();
         }
-        true
+        encoded.is_ok()
     }
 
     /// Wakes the connection's task if any frame waits for it.
@@ -123,7 +130,7 @@ impl SendQueue {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.state.lock().chunks.is_empty()
     }
 
@@ -138,6 +145,18 @@ impl SendQueue {
         let chunk = self.state.lock().chunks.pop_front()?;
         Some(TakenChunk { queue: self, chunk })
     }
+
+    /// Passes each frame to `report` instead of a connection. Never returns.
+    pub(super) async fn discard(&self, report: impl Fn(Frame)) {
+        loop {
+            self.wait().await;
+            if let Some(chunk) = self.take() {
+                chunk.frames().for_each(&report);
+            }
+            // A driver's inbox holds the reports of a few chunks, and drops further ones.
+            tokio::task::yield_now().await;
+        }
+    }
 }
 
 impl TakenChunk<'_> {
@@ -145,7 +164,7 @@ impl TakenChunk<'_> {
         &self.chunk.bytes
     }
 
-    pub(super) fn frames(&self) -> impl Iterator<Item = Frame> {
+    fn frames(&self) -> impl Iterator<Item = Frame> {
         let mut rest = self.bytes();
         std::iter::from_fn(move || {
             let body = first_frame(rest)?;
@@ -173,7 +192,10 @@ impl Drop for TakenChunk<'_> {
 
 #[cfg(test)]
 mod tests {
+    use seawall::raft::raft::eraftpb::{Entry, Message};
+
     use super::*;
+    use crate::mailbox::inbox::inbox;
     use crate::wire::envelope::Payload;
     use crate::wire::frame::MAX_FRAME;
     use crate::wire::stamp::Stamp;
@@ -186,6 +208,15 @@ mod tests {
         let header = CommandHeader { session: 9, opened: 0, number, below: 1 };
         let entry = Payload::Command { header, required_version: 0, command: &vec![7; length] }.encode();
         Frame { group: 1, stamp: Stamp::default(), body: Body::Command(entry) }
+    }
+
+    fn append(group: u64, entries: usize, length: usize) -> Frame {
+        let mut append = Message { commit: 1, ..Message::default() };
+        append.set_msg_type(MessageType::MsgAppend);
+        for _ in 0..entries {
+            append.entries.push(Entry { data: vec![7; length].into(), ..Entry::default() });
+        }
+        Frame { group, stamp: Stamp::default(), body: Body::Raft(append) }
     }
 
     fn take_all(queue: &SendQueue) -> Vec<Frame> {
@@ -236,11 +267,62 @@ mod tests {
     }
 
     #[test]
+    fn large_appends_take_no_more_memory_than_the_limit() {
+        let limit = 32 << 20;
+        for (entries, length) in [(1, 8 << 20), (60, 16 << 10), (40, 16 << 10)] {
+            let queue = SendQueue::new(limit as u64);
+            let mut group = 0;
+            while queue.push(&append(group, entries, length)) {
+                group += 1;
+            }
+            let memory: usize = queue.state.lock().chunks.iter().map(|chunk| chunk.bytes.capacity()).sum();
+            assert!(memory <= limit, "{memory} bytes for appends with {entries} entries of {length}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_reports_of_a_full_queue_do_not_overflow_an_inbox() {
+        let queue = SendQueue::new(u64::MAX);
+        while queue.push(&trimmed(1)) {}
+        let (driver, mut inbox) = inbox();
+        tokio::spawn(async move { queue.discard(|frame| driver.try_send(vec![frame.group])).await });
+        let mut reports = 0;
+        for _ in 0..100 {
+            tokio::task::yield_now().await;
+            reports += std::iter::from_fn(|| inbox.try_recv().ok()).count();
+        }
+        assert_eq!(reports, MAX_FRAMES);
+    }
+
+    #[test]
+    fn other_drivers_can_use_the_queue_while_a_large_frame_is_encoded() {
+        let queue = SendQueue::new(u64::MAX);
+        let frame = append(1, 1, 16 << 20);
+        let is_seen_unlocked = || {
+            std::thread::scope(|threads| {
+                let driver = threads.spawn(|| queue.push(&frame));
+                let mut is_seen = false;
+                while !driver.is_finished() {
+                    let state = queue.state.lock();
+                    is_seen |= state.frames == 1 && state.chunks.is_empty();
+                }
+                drop(queue.take());
+                is_seen
+            })
+        };
+        assert!((0..100).any(|_| is_seen_unlocked()));
+    }
+
+    #[test]
     fn an_oversized_frame_leaves_no_bytes_between_its_neighbours() {
         let queue = SendQueue::new(u64::MAX);
         assert!(queue.push(&trimmed(1)));
         assert!(!queue.push(&command(1, MAX_FRAME as usize)));
         assert!(queue.push(&trimmed(2)));
-        assert_eq!(take_all(&queue), [trimmed(1), trimmed(2)]);
+        let mut neighbours = Vec::new();
+        trimmed(1).encode(&mut neighbours).unwrap();
+        trimmed(2).encode(&mut neighbours).unwrap();
+        let chunks: Vec<_> = std::iter::from_fn(|| queue.take()).collect();
+        assert!(chunks.iter().flat_map(TakenChunk::bytes).eq(&neighbours));
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
-use tokio::task::coop::consume_budget;
 use tokio::time::{sleep, timeout};
 
 use super::error::{ConnectionError, UnreachablePeer};
@@ -74,15 +73,7 @@ impl Sender {
 
     /// Drops frames while the peer is unreachable. They would be stale when it returns.
     async fn discard(&self) {
-        let queue = self.peer.queue(self.lane);
-        loop {
-            queue.wait().await;
-            if let Some(chunk) = queue.take() {
-                chunk.frames().for_each(|frame| self.network.report_unsent(self.peer.id(), frame));
-            }
-            // The drivers get the time to handle the reports, and the caller to end this call.
-            consume_budget().await;
-        }
+        self.peer.queue(self.lane).discard(|frame| self.network.report_unsent(self.peer.id(), frame)).await;
     }
 
     /// Returns why the connection failed.
