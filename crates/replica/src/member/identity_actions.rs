@@ -98,7 +98,10 @@ impl Member {
     /// each tick is enough.
     pub(super) fn hear_leader(&mut self) {
         if self.identity_host.leader_heard_at == Some(self.now) {
-            let is_running = |action: &Action| matches!(action, Action::Start(timer) if self.identity_host.timers.has_just_started(*timer));
+            let is_running = |action: &Action| match action {
+                Action::Start(timer) => self.identity_host.timers.has_just_started(*timer),
+                _ => false,
+            };
             debug_assert!(self.actions_without_change(IdentityEvent::LeaderHeard).iter().all(is_running));
             return;
         }
@@ -150,7 +153,7 @@ impl Member {
         if self.identity_host.actions.is_empty() {
             return false;
         }
-        // The buffer is reused, because most frames lead to an action.
+        // The buffer is reused, because a follower restarts timers in each tick.
         let mut actions = std::mem::take(&mut self.identity_host.actions);
         let mut is_delivered = false;
         for action in actions.drain(..) {
