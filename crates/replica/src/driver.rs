@@ -29,7 +29,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::error::Error;
-use crate::mailbox::inbox::{Batch, Inbox, InboxSender, inbox};
+use crate::mailbox::inbox::{EventBatch, Inbox, InboxSender, inbox};
 use crate::mailbox::route::{Event, Route};
 use crate::mailbox::wakeup::{Wakeup, Wakeups};
 use crate::member::Member;
@@ -213,7 +213,7 @@ impl Driver {
         }
     }
 
-    fn fill_from_inbox(&mut self, batches: &mut Vec<Batch<Event>>) {
+    fn fill_from_inbox(&mut self, batches: &mut Vec<EventBatch<Event>>) {
         let mut count: usize = batches.iter().map(|batch| batch.events.len()).sum();
         while count < EVENTS_PER_TURN
             && let Ok(batch) = self.inbox.try_recv()

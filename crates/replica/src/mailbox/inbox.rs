@@ -8,26 +8,26 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// The capacity of an inbox, in events. Senders wait when it is full.
-const CAPACITY: u32 = 4096;
+const INBOX_CAPACITY: u32 = 4096;
 
 /// The most events that a connection collects before it hands them over.
-const MAX_BATCH: usize = 128;
+const EVENTS_PER_BATCH: usize = 128;
 
-pub(crate) type Inbox<T> = mpsc::UnboundedReceiver<Batch<T>>;
+pub(crate) type Inbox<T> = mpsc::UnboundedReceiver<EventBatch<T>>;
 
-pub(crate) struct Batch<T> {
+pub(crate) struct EventBatch<T> {
     pub(crate) events: Vec<T>,
     _space: OwnedSemaphorePermit,
 }
 
 pub(crate) struct InboxSender<T> {
-    batches: mpsc::UnboundedSender<Batch<T>>,
+    batches: mpsc::UnboundedSender<EventBatch<T>>,
     space: Arc<Semaphore>,
 }
 
 pub(crate) fn inbox<T>() -> (InboxSender<T>, Inbox<T>) {
     let (batches, inbox) = mpsc::unbounded_channel();
-    (InboxSender { batches, space: Arc::new(Semaphore::new(CAPACITY as usize)) }, inbox)
+    (InboxSender { batches, space: Arc::new(Semaphore::new(INBOX_CAPACITY as usize)) }, inbox)
 }
 
 impl<T> Clone for InboxSender<T> {
@@ -37,7 +37,7 @@ impl<T> Clone for InboxSender<T> {
 }
 
 fn space_for<T>(events: &[T]) -> u32 {
-    u32::try_from(events.len()).unwrap_or(CAPACITY).min(CAPACITY)
+    u32::try_from(events.len()).unwrap_or(INBOX_CAPACITY).min(INBOX_CAPACITY)
 }
 
 impl<T> InboxSender<T> {
@@ -51,14 +51,14 @@ impl<T> InboxSender<T> {
             Err(_) => Arc::clone(&self.space).acquire_many_owned(count).await,
         };
         if let Ok(space) = space {
-            drop(self.batches.send(Batch { events, _space: space }));
+            drop(self.batches.send(EventBatch { events, _space: space }));
         }
     }
 
     /// Drops the events if the inbox is full.
     pub(crate) fn try_send(&self, events: Vec<T>) {
         if let Ok(space) = Arc::clone(&self.space).try_acquire_many_owned(space_for(&events)) {
-            drop(self.batches.send(Batch { events, _space: space }));
+            drop(self.batches.send(EventBatch { events, _space: space }));
         }
     }
 }
@@ -85,7 +85,7 @@ impl<T> Batches<T> {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.count >= MAX_BATCH
+        self.count >= EVENTS_PER_BATCH
     }
 
     /// Hands the events over. Waits if a driver is behind, which slows the peer down.
@@ -128,7 +128,7 @@ mod tests {
         let drivers: Vec<_> = (0..16).map(|_| inbox()).collect();
         let other_task = tokio::spawn(async {});
         let mut batches = Batches::default();
-        for (count, (driver, _)) in drivers.iter().cycle().take(16 * CAPACITY as usize).enumerate() {
+        for (count, (driver, _)) in drivers.iter().cycle().take(16 * INBOX_CAPACITY as usize).enumerate() {
             assert!(!other_task.is_finished(), "it has yielded after {count} events");
             batches.push(driver, ());
             if batches.is_full() {
@@ -141,12 +141,12 @@ mod tests {
     async fn a_full_inbox_blocks_its_senders_until_the_driver_proceeds_or_stops() {
         let (sender, mut inbox) = inbox();
         let soon = Duration::from_secs(1);
-        sender.send(vec![0; CAPACITY as usize]).await;
+        sender.send(vec![0; INBOX_CAPACITY as usize]).await;
         sender.try_send(vec![1]);
         assert!(timeout(soon, sender.send(vec![2])).await.is_err());
         drop(inbox.try_recv());
         assert!(inbox.is_empty());
-        timeout(soon, sender.send(vec![3; CAPACITY as usize])).await.unwrap();
+        timeout(soon, sender.send(vec![3; INBOX_CAPACITY as usize])).await.unwrap();
         drop(inbox);
         timeout(soon, sender.send(vec![4])).await.unwrap();
     }

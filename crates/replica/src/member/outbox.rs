@@ -30,12 +30,12 @@ pub(crate) struct Outbox {
     group: u64,
     stamps: Stamps,
     /// One for each peer.
-    links: Vec<Link>,
+    links: Vec<PeerLink>,
 }
 
 /// The state of the messages to one peer. It is in one place because every command touches all of
 /// it, and a host with many groups finds none of it in the CPU cache.
-struct Link {
+struct PeerLink {
     peer: u64,
     stamp: Stamp,
     /// The stamp of the peer's frames, if the registry names both replicas.
@@ -96,7 +96,7 @@ impl Outbox {
         for &peer in peers {
             if self.link(peer).is_none() {
                 self.links.reserve_exact(1);
-                self.links.push(Link {
+                self.links.push(PeerLink {
                     peer,
                     stamp: self.stamps.for_member(peer),
                     expected: self.stamps.expected_from(peer),
@@ -109,11 +109,11 @@ impl Outbox {
         }
     }
 
-    fn link(&self, peer: u64) -> Option<&Link> {
+    fn link(&self, peer: u64) -> Option<&PeerLink> {
         self.links.iter().find(|link| link.peer == peer)
     }
 
-    fn link_mut(&mut self, peer: u64) -> Option<&mut Link> {
+    fn link_mut(&mut self, peer: u64) -> Option<&mut PeerLink> {
         self.links.iter_mut().find(|link| link.peer == peer)
     }
 

@@ -21,13 +21,13 @@ const LARGE: usize = 64 << 10;
 
 pub(super) struct SendQueue {
     max_weight: u64,
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     has_chunks: Notify,
 }
 
 /// The limits also count the chunk that is being written.
 #[derive(Default)]
-struct State {
+struct QueueState {
     chunks: VecDeque<Chunk>,
     /// The buffer of the last chunk that was written.
     spare: Vec<u8>,
@@ -105,7 +105,7 @@ impl SendQueue {
             encoded = MutexGuard::unlocked(&mut state, || frame.encode(&mut bytes));
             state.chunks.push_back_mut(Chunk { bytes, ..Chunk::default() })
         } else {
-            let State { chunks, spare, .. } = &mut *state;
+            let QueueState { chunks, spare, .. } = &mut *state;
             let chunk = match chunks.back_mut() {
                 Some(last) if last.weight < CHUNK => last,
                 _ => chunks.push_back_mut(Chunk { bytes: std::mem::take(spare), ..Chunk::default() }),
