@@ -11,6 +11,7 @@ use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::identity_and_claims::{CATALOG, Claim, IDENTITY, Identity, Promotion};
 use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest};
+use crate::layout::parts::incomplete;
 use crate::layout::restore_point::{POINTS, Point};
 use crate::layout::retention::Retention;
 use crate::layout::sighting::Sighting;
@@ -79,6 +80,14 @@ fn looks_like_a_manifest(name: &str) -> bool {
     rest.is_some_and(|rest| {
         rest.contains('-') && rest.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     })
+}
+
+/// Fails if the manifest's snapshot list could not be read.
+fn with_snapshots(manifest: Manifest) -> Result<Manifest> {
+    match manifest.contents.unread_list() {
+        Some(list) => Err(incomplete(&list.key)),
+        None => Ok(manifest),
+    }
 }
 
 impl<'a> Catalog<'a> {
@@ -161,7 +170,7 @@ impl<'a> Catalog<'a> {
         let lists = StoredLists::read(self.client, heads.values().map(|head| &head.contents))?;
         for head in heads.values_mut() {
             // A damaged list must not hide a timeline's lineage. `manifest` reports the damage.
-            drop(lists.complete(&mut head.contents));
+            lists.complete(&mut head.contents);
         }
         self.heads = heads;
         Ok(all_exist)
@@ -277,8 +286,8 @@ impl<'a> Catalog<'a> {
 
     pub(crate) fn manifest(&self, point: &Point) -> Result<Manifest> {
         let mut manifest = self.stored_manifest(point)?;
-        StoredLists::read(self.client, [&manifest.contents])?.complete(&mut manifest.contents)?;
-        Ok(manifest)
+        StoredLists::read(self.client, [&manifest.contents])?.complete(&mut manifest.contents);
+        with_snapshots(manifest)
     }
 
     /// Like [`Catalog::manifest`], but may lack the snapshots that are in a list.
@@ -302,6 +311,19 @@ impl<'a> Catalog<'a> {
         reading: Reading,
         mut visit: impl FnMut(&[Point], Result<Manifest>),
     ) -> Result<()> {
+        self.visit_despite_damaged_lists(points, reading, |points, manifest| {
+            visit(points, manifest.and_then(with_snapshots));
+        })
+    }
+
+    /// Like [`Catalog::visit`], but a manifest whose snapshot list is damaged has no snapshots. It
+    /// still stands for all of its file set, which includes the list and its length.
+    pub(crate) fn visit_despite_damaged_lists(
+        &self,
+        points: &[Point],
+        reading: Reading,
+        mut visit: impl FnMut(&[Point], Result<Manifest>),
+    ) -> Result<()> {
         let is_same = |a: &Point, b: &Point| {
             let only_grows = a.id.timeline == b.id.timeline && a.end <= b.end;
             reading == Reading::OnePerFileSet && a.is_exact() && a.file_set == b.file_set && only_grows
@@ -313,11 +335,10 @@ impl<'a> Catalog<'a> {
             let lasts: Vec<&Point> = batch.iter().filter_map(|stretch| stretch.last()).collect();
             let manifests = self.client.map(&lasts, |point| tolerate_damage(self.stored_manifest(point)))?;
             let lists = StoredLists::read(self.client, manifests.iter().flatten().map(|m| &m.contents))?;
-            for (stretch, manifest) in batch.into_iter().zip(manifests) {
-                let manifest = manifest.and_then(|mut manifest| {
-                    lists.complete(&mut manifest.contents)?;
-                    Ok(manifest)
-                });
+            for (stretch, mut manifest) in batch.into_iter().zip(manifests) {
+                if let Ok(manifest) = &mut manifest {
+                    lists.complete(&mut manifest.contents);
+                }
                 let (rest, last) = stretch.split_at(if manifest.is_ok() { 0 } else { stretch.len() - 1 });
                 visit(last, manifest);
                 pending.extend(Some(rest).filter(|rest| !rest.is_empty()));

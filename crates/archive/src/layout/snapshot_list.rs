@@ -13,14 +13,14 @@
 //! | after its manifest | all parts of the prefix, and all snapshots in it, which were stored first |
 //!
 //! A restore point whose list is damaged cannot be restored, as with any other file. Its snapshots
-//! are unknown then, so expiry treats its manifest as unreadable, and keeps them.
+//! are unknown then, so expiry keeps all that it may have.
 
 use std::collections::BTreeMap;
 
 use super::archived_file_names::FileRef;
 use super::envelope::Lines;
 use super::manifest::Contents;
-use super::parts::{Parts, incomplete};
+use super::parts::Parts;
 use crate::error::{Result, tolerate_damage};
 use crate::store::Client;
 
@@ -186,20 +186,17 @@ impl StoredLists {
         }
     }
 
-    /// Fills in the snapshots of `contents`, if a list has them.
-    pub(crate) fn complete(&self, contents: &mut Contents) -> Result<()> {
-        let Some(list) = contents.unread_list() else { return Ok(()) };
+    /// Fills in the snapshots of `contents`, if a list has them. A damaged list stays
+    /// [unread](Contents::unread_list).
+    pub(crate) fn complete(&self, contents: &mut Contents) {
+        let Some(list) = contents.unread_list() else { return };
         let text = self.0.get(&list.key).zip(usize::try_from(list.len).ok());
-        let snapshots = text.and_then(|(text, len)| parse(text.get(..len)?));
-        let Some(snapshots) = snapshots.filter(|snapshots| !snapshots.is_empty()) else {
-            return Err(incomplete(&list.key));
-        };
+        let Some(snapshots) = text.and_then(|(text, len)| parse(text.get(..len)?)) else { return };
         for (key, Entry { role, len }) in snapshots {
             match role {
                 Role::Current => contents.side_files.push(FileRef { key, len }),
                 Role::Replaced => contents.replaced.push(FileRef { key, len }),
             }
         }
-        Ok(())
     }
 }

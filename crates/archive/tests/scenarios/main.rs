@@ -10,6 +10,7 @@ mod limits;
 mod manifests;
 mod outages;
 mod retention;
+mod snapshot_lists;
 mod state_search;
 mod store;
 mod timelines;
