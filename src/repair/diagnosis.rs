@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::new_segments::Layout;
 use super::offline::OfflineLog;
@@ -93,8 +93,27 @@ pub struct Diagnosis {
     diverged: BTreeMap<PathBuf, Lsn>,
     foreign_superblock: Option<LogUuid>,
     max_label_kind: u8,
-    /// The view of a log whose files need no repair. Each new view scans the newest segment.
-    intact_view: Option<LogView>,
+    /// `None` once the files may change.
+    cache: Option<Cache>,
+    /// Outlives the cache, so that new segments are written as they were measured.
+    layout: OnceLock<Layout>,
+}
+
+/// The log as the steps so far leave it. Reading a chain or a view scans the newest segment.
+#[derive(Debug, Default)]
+struct Cache {
+    chain: OnceLock<Arc<SalvagedChain>>,
+    /// Used only if no corruption is left.
+    view: OnceLock<LogView>,
+}
+
+fn cached<T: Clone>(cell: Option<&OnceLock<T>>, read: impl FnOnce() -> Result<T>) -> Result<T> {
+    let Some(cell) = cell else { return read() };
+    if let Some(value) = cell.get() {
+        return Ok(value.clone());
+    }
+    let value = read()?;
+    Ok(cell.get_or_init(|| value).clone())
 }
 
 /// Where the superblock of a [`Diagnosis`] comes from.
@@ -151,18 +170,18 @@ impl Diagnosis {
             diverged: BTreeMap::new(),
             foreign_superblock,
             max_label_kind,
-            intact_view: None,
+            cache: None,
+            layout: OnceLock::new(),
             request,
         };
-        if diagnosis.problems.is_empty() {
-            diagnosis.intact_view = Some(diagnosis.view()?);
-        } else {
+        if !diagnosis.problems.is_empty() {
             match diagnosis.request.only {
                 None => diagnosis.restore_files()?,
                 Some(_) if diagnosis.is_superblock_lost() => diagnosis.settle_superblock()?,
                 Some(_) => diagnosis.overlay.set_superblock(diagnosis.superblock),
             }
         }
+        diagnosis.cache = Some(Cache::default());
         Ok(diagnosis)
     }
 
@@ -320,6 +339,7 @@ impl Diagnosis {
         self.steps.extend(steps);
         self.overlay = overlay;
         self.problems_left.clear();
+        self.clear_cache();
         Ok(true)
     }
 
@@ -335,15 +355,16 @@ impl Diagnosis {
             let path = self.disk.path().to_owned();
             return Err(Error::Repair { path, problem: RepairProblem::UnknownBefore });
         }
+        self.clear_cache();
         self.superblock.oldest = oldest;
         self.superblock.newest = self.superblock.newest.filter(|newest| *newest >= oldest);
         self.steps.retain(|step| parse_file_name(&step.file).is_some_and(|(id, _)| id >= oldest));
-        let files = Unchained::read(&self.overlay.as_disk(), &self.superblock)?;
-        let first = files.segments.iter().find(|one| one.segment.id() == oldest);
-        if let Some(checkpoint) =
-            first.and_then(|first| first.checkpoint_at_start(self.superblock.checkpoint))
-        {
-            self.superblock.set_checkpoint(checkpoint);
+        if let checkpoint @ Some(Checkpoint::At { .. }) = self.superblock.checkpoint {
+            let files = Unchained::read(&self.overlay.as_disk(), &self.superblock)?;
+            let first = files.segments.iter().find(|one| one.segment.id() == oldest);
+            if let Some(checkpoint) = first.and_then(|first| first.checkpoint_at_start(checkpoint)) {
+                self.superblock.set_checkpoint(checkpoint);
+            }
         }
         self.verify_overlay()
     }
@@ -444,18 +465,24 @@ impl Diagnosis {
     /// # Errors
     /// [`Error::Io`].
     pub fn view(&self) -> Result<LogView> {
-        if let Some(view) = &self.intact_view {
-            return Ok(view.clone());
+        if let Some(damage) = self.problems_left.first() {
+            return Ok(self.view_of(&*self.chain()?).with_damage(damage.clone()));
         }
-        match self.problems_left.first() {
-            None => Ok(LogView::open_damaged_on(&self.disk())?.with_codecs_of(&self.request.options)),
-            Some(damage) => Ok(self.view_of(&self.chain()?).with_damage(damage.clone())),
+        let read = || Ok(LogView::open_damaged_on(&self.disk())?.with_codecs_of(&self.request.options));
+        cached(self.cache.as_ref().map(|cache| &cache.view), read)
+    }
+
+    /// Must accompany any change of the overlay or the superblock.
+    fn clear_cache(&mut self) {
+        self.layout.take();
+        if let Some(cache) = &mut self.cache {
+            *cache = Cache::default();
         }
     }
 
     /// Must precede any change of the files, which outdates a view.
     pub(crate) fn close_view(&mut self) {
-        self.intact_view = None;
+        self.cache = None;
     }
 
     pub(crate) fn view_of(&self, chain: &SalvagedChain) -> LogView {
@@ -463,8 +490,9 @@ impl Diagnosis {
         LogView::of(&self.disk(), &self.superblock, segments).with_codecs_of(&self.request.options)
     }
 
-    pub(crate) fn chain(&self) -> Result<SalvagedChain> {
-        self.chain_from(self.superblock.oldest)
+    pub(crate) fn chain(&self) -> Result<Arc<SalvagedChain>> {
+        let read = || self.chain_from(self.superblock.oldest).map(Arc::new);
+        cached(self.cache.as_ref().map(|cache| &cache.chain), read)
     }
 
     pub(crate) fn chain_from(&self, oldest: SegmentId) -> Result<SalvagedChain> {
@@ -500,6 +528,10 @@ impl Diagnosis {
 
     /// The layout of segments that replace all of the log's.
     pub(super) fn layout(&self) -> Result<Layout> {
+        cached(Some(&self.layout), || self.read_layout())
+    }
+
+    fn read_layout(&self) -> Result<Layout> {
         let chain = self.chain()?;
         let view = self.view_of(&chain);
         let segments = view.segments();

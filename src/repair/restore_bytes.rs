@@ -137,6 +137,9 @@ impl Restorer<'_> {
     /// A footer is cleared only if its segment's records are intact, because it is the only
     /// description of those that are not.
     fn footers(&mut self) -> Result<()> {
+        if !self.problems.iter().any(|c| c.reason == CorruptionReason::Footer) {
+            return Ok(());
+        }
         for UnchainedSegment { segment, end, .. } in self.corrupt_segments()? {
             let (of_footer, of_records): (Vec<&Corruption>, _) = (self.problems.iter())
                 .filter(|c| c.file == segment.path && c.missing.is_none())
@@ -163,6 +166,9 @@ impl Restorer<'_> {
                 let mut copies = backups.iter().filter(|backup| backup.is_copy_up_to(damage.lsns.end));
                 let copy = copies.find_map(|backup| copied(segment, damage, backup.disk()));
                 found.extend(copy.map_or_else(|| derived(segment, damage), |copy| Ok(Some(copy)))?);
+            }
+            if found.is_empty() {
+                continue;
             }
             let patches = found.iter().map(|(patch, _)| patch.clone()).collect();
             let file = Patched::over(Arc::clone(&segment.file) as _, patches);

@@ -70,6 +70,19 @@ fn a_plan_verifies_the_log_once_and_buffers_its_reads() {
 }
 
 #[test]
+fn a_diagnosis_reads_the_chain_once_for_all_its_views() {
+    let _alone = ALONE.lock();
+    let dir = quick_dir();
+    corrupt_log(dir.path(), 256 << 10);
+    let meter = Meter::default();
+    let diagnosis = Diagnosis::of(&meter.disk(dir.path()), Request::default()).unwrap();
+    drop(diagnosis.view().unwrap());
+    let cost = meter.cost_of(|| drop(diagnosis.view().unwrap()));
+    // The superblock names the standby.
+    assert!(cost.bytes_read <= 16 << 10, "{cost:?}");
+}
+
+#[test]
 fn finding_the_last_block_reads_no_earlier_one() {
     let _alone = ALONE.lock();
     let dir = quick_dir();
