@@ -127,12 +127,11 @@ impl RaftLog {
     }
 
     /// Creates a group whose entries follow `after`, and does not wait for a sync.
-    pub(in crate::raft) fn submit_group(
-        &self,
-        id: u64,
-        after: Position,
-        conf: &ConfState,
-    ) -> Result<GroupStorage> {
+    ///
+    /// # Errors
+    /// As [`RaftLog::create_group_behind`], except that `after` may have index 0.
+    #[doc(hidden)]
+    pub fn submit_group(&self, id: u64, after: Position, conf: &ConfState) -> Result<GroupStorage> {
         if after.index > 0 {
             validate_batch::check_start_after(id, after, conf)?;
         }
