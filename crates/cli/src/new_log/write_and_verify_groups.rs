@@ -5,10 +5,11 @@ use std::io::{self, Read};
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use raft::eraftpb::{ConfState, Entry, HardState, SnapshotMetadata};
+use raft::eraftpb::{ConfState, Entry, HardState};
 use raft::{GetEntriesContext, Storage as _};
-use seawall::Ticket;
+use seawall::groups::Position;
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions, Recovered};
+use seawall::{Flush, Ticket};
 
 use crate::failure::Failure;
 use crate::{keys, style};
@@ -130,15 +131,12 @@ pub(crate) fn write(
     }
     write_entries(&log, source, groups)?;
     let bar = style::bar(groups.len() as u64, "groups written");
-    let mut last: Option<Ticket> = None;
     for group in groups {
-        last = Some(write_state(&log, source, group).map_err(|e| in_group(group.id, e))?);
+        write_state(&log, source, group).map_err(|e| in_group(group.id, e))?;
         bar.inc(1);
     }
     bar.finish_and_clear();
-    if let Some(last) = last {
-        last.wait()?;
-    }
+    log.sync()?;
     Ok(log.close()?)
 }
 
@@ -191,15 +189,12 @@ fn for_each_chunk(
 }
 
 fn create_group(log: &RaftLog, group: &NewGroup) -> Result<(), Failure> {
-    let begins = group.begins;
-    if begins.index == 0 {
-        let members = if group.members_index == 0 { group.members.clone() } else { ConfState::default() };
-        log.create_group(group.id, members)?;
+    let Boundary { index, term } = group.begins;
+    if index > 0 {
+        log.submit_group(group.id, Position { index, term }, &group.members)?;
     } else {
-        let mut metadata =
-            SnapshotMetadata { index: begins.index, term: begins.term, ..SnapshotMetadata::default() };
-        metadata.set_conf_state(group.members.clone());
-        log.create_group_behind(group.id, &metadata)?;
+        let members = if group.members_index == 0 { group.members.clone() } else { ConfState::default() };
+        log.submit_group(group.id, Position::default(), &members)?;
     }
     Ok(())
 }
@@ -229,8 +224,9 @@ fn write_entries(log: &RaftLog, source: &impl GroupSource, groups: &[NewGroup]) 
     Ok(())
 }
 
-/// Writes the state and the snapshot of a group that has its entries.
-fn write_state(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Result<Ticket, Failure> {
+/// Writes the state and the snapshot of a group that has its entries. The caller syncs once for all
+/// groups.
+fn write_state(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Result<(), Failure> {
     let id = group.id;
     let begins = group.begins;
     // The HardState is written after the entries, because entries at or below the commit index are
@@ -243,7 +239,7 @@ fn write_state(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Re
     if group.applied != begins {
         batch.set_applied(id, group.applied.index, group.applied.term)?;
     }
-    let written = log.submit(batch)?;
+    drop(log.submit_with(batch, Flush::WithNext)?);
     if let Some(at) = group.snapshot {
         let storage = log.group(id).ok_or_else(|| differs(id, "the group"))?;
         let (members, mut data) = source.snapshot_of(id)?;
@@ -251,7 +247,7 @@ fn write_state(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Re
         io::copy(&mut data, &mut sink)?;
         sink.finish()?;
     }
-    Ok(written)
+    Ok(())
 }
 
 fn same_state(storage: &GroupStorage, group: &NewGroup) -> Result<(), Failure> {

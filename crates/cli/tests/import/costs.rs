@@ -6,7 +6,7 @@ use crate::import_support::*;
 use crate::read_counts::Reads;
 
 #[test]
-fn a_batch_of_many_groups_is_not_read_again_for_each_group() {
+fn a_batch_of_many_groups_is_not_read_again_nor_synced_for_each_group() {
     const GROUPS: u64 = 100;
     const ENTRIES: u64 = 40;
     let mut source = Source::compressing(0);
@@ -30,6 +30,10 @@ fn a_batch_of_many_groups_is_not_read_again_for_each_group() {
     let reads = Reads::of_command(&[&line[..], &KEYS].concat());
     println!("import of {bytes} bytes: {reads:?}");
     assert!(reads.calls < GROUPS * ENTRIES / 2, "{reads:?}");
+    // Each sync ends a block.
+    let view = seawall::LogView::open(&made).unwrap();
+    let blocks: u64 = view.segments().iter().map(|segment| segment.count().unwrap().0).sum();
+    assert!(blocks < GROUPS / 4, "{blocks} blocks");
     let log = seawall::raft::RaftOptions::new().first_start(true).open(made).unwrap();
     for group in 1..=GROUPS {
         assert_eq!(read(&log, group), entries(1..=ENTRIES, 1));
