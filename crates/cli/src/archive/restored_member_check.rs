@@ -7,6 +7,7 @@
 
 use std::path::Path;
 
+use seawall::LogView;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 use seawall::raft::{GroupStorage, RaftOptions};
 
@@ -36,18 +37,18 @@ pub(super) fn prepare(dir: &Path, is_raft: Option<bool>) -> Result<Replicas, Fai
     if (is_raft || kind == Kind::Groups) && !is_readable() {
         return Ok(Replicas { are_unreadable: true, ..Replicas::default() });
     }
-    drop(log);
-    if is_raft { prepare_groups(dir) } else { Ok(Replicas::default()) }
+    if is_raft { prepare_groups(dir, log) } else { Ok(Replicas::default()) }
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
-fn prepare_groups(_: &Path) -> Result<Replicas, Failure> {
+fn prepare_groups(_: &Path, _: LogView) -> Result<Replicas, Failure> {
     Err(Failure::Undone(crate::disabled_commands::hint("the Raft layer", "raft-protobuf")))
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-fn prepare_groups(dir: &Path) -> Result<Replicas, Failure> {
-    let options = open_log_view::options_to_open(&open_log_view::open_damaged(dir)?);
+fn prepare_groups(dir: &Path, view: LogView) -> Result<Replicas, Failure> {
+    let options = open_log_view::options_to_open(&view);
+    drop(view);
     let log = match RaftOptions::new().wal(options).open(dir) {
         // An older release has let the application append records before its first group.
         Err(seawall::raft::Error::NotGroups { .. }) => return Ok(Replicas::default()),
