@@ -68,9 +68,13 @@ pub(crate) const CASES: &[Case] = &[
         let dir = corrupt_copy(run);
         launch(&arguments(run, "repair @ --yes --accept-loss", &dir));
         command(run, &copy_job(run), "repair @ --undo --yes", &dir)
-    }),
+    })
+    .needs_more("an undo checks all copies before it changes a file, and scans the log for later writes"),
     case("seawall recover, the plan", "raft", |run| recover(run, "recover @ --all-groups --voters 1")),
-    case("seawall recover --yes", "raft", |run| recover(run, "recover @ --all-groups --voters 1 --yes")),
+    case("seawall recover --yes", "raft", |run| recover(run, "recover @ --all-groups --voters 1 --yes"))
+        .needs_more(
+            "it surveys the log again under the lock, and copies or checksums every file for the undo",
+        ),
     case("seawall restore", "raft", |run| {
         let backup = run.empty_dir().join("backup");
         run.log().as_raft().unwrap().backup(&backup).unwrap();
@@ -82,7 +86,8 @@ pub(crate) const CASES: &[Case] = &[
     case("seawall archive list", ARCHIVED, |run| on_archive(run, &[Seek(run.segments)], "archive list @")),
     case("seawall archive keys", "plain-encrypted", |run| {
         on_archive(run, &[Seek(run.segments)], "archive keys @")
-    }),
+    })
+    .needs_more("no manifest lists keys, so the command downloads each segment once and reads every record"),
     case("seawall archive verify", ARCHIVED, |run| {
         on_archive(run, &[Scan(run.bytes), Read(run.records)], "archive verify @")
     }),
