@@ -33,6 +33,7 @@ pub(super) mod front;
 mod group_steps;
 mod outline;
 mod plan;
+mod read_order;
 mod remains;
 mod replacements;
 pub(super) mod rules;

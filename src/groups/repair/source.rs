@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::read_order::in_read_order;
 use super::remains::{Extent, Remains};
 use crate::format::DATA_START;
 use crate::format::record::LABELLED_HEADER;
@@ -184,6 +185,14 @@ pub(super) struct EntryCopy {
     pub(super) date: u32,
 }
 
+/// The result of [`StoredGroup::entry`].
+#[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+pub(crate) struct StoredEntry {
+    pub(crate) term: u64,
+    pub(crate) kind: EntryKind,
+    pub(crate) record: Record,
+}
+
 /// A group of a log that is not open.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoredGroup<'a> {
@@ -209,21 +218,24 @@ impl<'a> StoredGroup<'a> {
         Some(EntryCopy { kind, date, record: segment.decode(stored).ok()? })
     }
 
-    /// Reads all entries in order, and stops at the first that is corrupt.
+    /// The indexes of all entries of these groups of one log, in the cheapest order to read.
     #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
-    pub(crate) fn for_each_entry<E: From<Error>>(
-        self,
-        mut each: impl FnMut(Position, EntryKind, &[u8]) -> std::result::Result<(), E>,
-    ) -> std::result::Result<(), E> {
+    pub(crate) fn entries_of(groups: &[Self]) -> impl Iterator<Item = (Self, u64)> {
+        in_read_order(groups.iter().map(|&group| {
+            let indexes = group.contents.first_index()..group.contents.end_index();
+            indexes.map(move |index| (group.contents.lsn(index).unwrap_or(Lsn::ZERO), (group, index)))
+        }))
+    }
+
+    /// Reads an entry that the group has.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn entry(self, index: u64) -> Result<StoredEntry> {
         let misplaced = || Error::internal("a group's index names another record than its entry");
-        for index in self.contents.first_index()..self.contents.end_index() {
-            let (segment, lsn) = self.locate(index).ok_or_else(misplaced)?;
-            let term = self.contents.term(index).ok_or_else(misplaced)?;
-            let record = segment.read(lsn).map_err(Error::from)?;
-            let kind = entry_kind(record.label(), self.id, index, term).ok_or_else(misplaced)?;
-            each(Position { index, term }, kind, record.payload())?;
-        }
-        Ok(())
+        let (segment, lsn) = self.locate(index).ok_or_else(misplaced)?;
+        let term = self.contents.term(index).ok_or_else(misplaced)?;
+        let record = segment.read(lsn)?;
+        let kind = entry_kind(record.label(), self.id, index, term).ok_or_else(misplaced)?;
+        Ok(StoredEntry { term, kind, record })
     }
 
     /// The copy that `theirs` has of an entry of this group, checked against what remains of it.

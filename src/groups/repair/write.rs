@@ -3,8 +3,9 @@
 
 use super::draft::Draft;
 use super::group_steps::{GroupSteps, can_edit};
+use super::read_order::in_read_order;
 use super::remains::other_records;
-use super::runs::{Origin, Run};
+use super::runs::{Origin, Slot};
 use super::source::SourceLog;
 use crate::error::RepairProblem;
 use crate::groups::codec::key_record::{KeyAction, KeyKind, KeyRecord};
@@ -26,14 +27,23 @@ pub(super) fn rewrite(steps: &GroupSteps, options: &Options, segments: &mut NewS
     let view = steps.view();
     let batch = Batch::without_limits(view.keeping_encryption(options.clone()).check()?.encoder);
     let mut writer = Rewriter { view, sources: steps.sources(), segments, batch };
-    // The records of many groups share each block.
-    let mut times = BlockTimes::default();
-    for draft in steps.drafts().iter().filter(|draft| draft.outline().kept.is_some()) {
+    let kept = steps.drafts().iter().filter(|draft| draft.outline().kept.is_some());
+    for draft in kept.clone() {
         let root = draft.root();
         let created = label(Kind::State(StateKind::Created), draft.id(), root.start.as_position());
         writer.batch.push_labelled(created, &[&encode_root(root)]);
-        writer.entries(draft, &mut times)?;
+        writer.end_record()?;
         writer.keys(KeyScope::Group(draft.id()), &draft.found(view).contents.keys)?;
+    }
+    // The records of many groups share each block.
+    let mut times = BlockTimes::default();
+    for KeptEntry { draft, index, slot } in in_read_order(kept.map(|draft| kept_entries(draft, view))) {
+        let at = Position { index, term: slot.term };
+        match slot.origin {
+            Origin::Own => writer.own_entry(draft, at, &mut times)?,
+            Origin::Source(number) => writer.copied_entry(draft, at, number)?,
+            Origin::Unreadable => return Err(unreadable()),
+        }
     }
     writer.keys(KeyScope::Log, steps.log_key_table())?;
     for (group, tombstone) in steps.tombstones() {
@@ -43,6 +53,22 @@ pub(super) fn rewrite(steps: &GroupSteps, options: &Options, segments: &mut NewS
         writer.other_records()?;
     }
     Ok(writer.segments.write(&mut writer.batch)?)
+}
+
+struct KeptEntry<'a> {
+    draft: &'a Draft,
+    index: u64,
+    slot: Slot,
+}
+
+/// The entries of a draft, with their LSNs. One that the log lacks follows its predecessor.
+fn kept_entries<'a>(draft: &'a Draft, view: &'a LogView) -> impl Iterator<Item = (Lsn, KeptEntry<'a>)> {
+    let contents = draft.found(view).contents;
+    draft.runs().iter().flat_map(move |run| {
+        run.indexes.clone().map(move |index| {
+            (contents.lsn(index).unwrap_or(Lsn::ZERO), KeptEntry { draft, index, slot: run.slot })
+        })
+    })
 }
 
 fn unreadable() -> Error {
@@ -67,46 +93,27 @@ impl Rewriter<'_> {
         Some(if found == 0 { fallback } else { found })
     }
 
-    fn entries(&mut self, draft: &Draft, times: &mut BlockTimes) -> Result<()> {
-        for run in draft.runs().iter() {
-            match run.slot.origin {
-                Origin::Own => self.own_entries(draft, run, times)?,
-                Origin::Source(number) => self.copied_entries(draft, run, number)?,
-                Origin::Unreadable => return Err(unreadable()),
-            }
-        }
+    fn own_entry(&mut self, draft: &Draft, at: Position, times: &mut BlockTimes) -> Result<()> {
+        let id = draft.id();
+        let (segment, lsn) = draft.found(self.view).locate(at.index).ok_or_else(unreadable)?;
+        let record = segment.read_stored(lsn)?;
+        let kind = entry_kind(record.label(), id, at.index, at.term).ok_or_else(unreadable)?;
+        let date = self.date(segment.date_of(&record, times));
+        self.batch.push_stored(label(Kind::Entry(kind), id, at), &record, date);
         self.end_record()
     }
 
-    fn own_entries(&mut self, draft: &Draft, run: &Run, times: &mut BlockTimes) -> Result<()> {
-        let id = draft.id();
-        for index in run.indexes.clone() {
-            let at = Position { index, term: run.slot.term };
-            let (segment, lsn) = draft.found(self.view).locate(index).ok_or_else(unreadable)?;
-            let record = segment.read_stored(lsn)?;
-            let kind = entry_kind(record.label(), id, index, at.term).ok_or_else(unreadable)?;
-            let date = self.date(segment.date_of(&record, times));
-            self.batch.push_stored(label(Kind::Entry(kind), id, at), &record, date);
-            self.end_record()?;
-        }
-        Ok(())
-    }
-
-    fn copied_entries(&mut self, draft: &Draft, run: &Run, number: usize) -> Result<()> {
+    fn copied_entry(&mut self, draft: &Draft, at: Position, number: usize) -> Result<()> {
         let source = self.sources.get(number).ok_or_else(unreadable)?;
-        let theirs = source.whole_group(draft.id()).ok();
-        for index in run.indexes.clone() {
-            let at = Position { index, term: run.slot.term };
-            let Some(copy) = draft.copy(index).cloned().or_else(|| theirs?.read(at)) else {
-                // The source is in use, and has recycled the entry's segment since it was read.
-                let path = source.disk.path().to_owned();
-                return Err(LogError::Repair { path, problem: RepairProblem::Changed }.into());
-            };
-            let label = label(Kind::Entry(copy.kind), draft.id(), at);
-            self.batch.push_relocated(label, copy.record.payload(), self.date(copy.date));
-            self.end_record()?;
-        }
-        Ok(())
+        let read = || source.whole_group(draft.id()).ok()?.read(at);
+        let Some(copy) = draft.copy(at.index).cloned().or_else(read) else {
+            // The source is in use, and has recycled the entry's segment since it was read.
+            let path = source.disk.path().to_owned();
+            return Err(LogError::Repair { path, problem: RepairProblem::Changed }.into());
+        };
+        let label = label(Kind::Entry(copy.kind), draft.id(), at);
+        self.batch.push_relocated(label, copy.record.payload(), self.date(copy.date));
+        self.end_record()
     }
 
     fn keys(&mut self, scope: KeyScope, keys: &KeyTable) -> Result<()> {

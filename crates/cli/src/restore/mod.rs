@@ -57,7 +57,7 @@ impl Args {
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let new = NewLog::beside(&args.dir, &copies::permissions_template(args), STAGING)?;
     let copies = Copies::open(args, new.at(), format)?;
-    let bar = style::bar(100, "groups checked");
+    let bar = style::bar(100, "entries checked");
     #[allow(clippy::cast_possible_truncation)] // a percentage
     let show = |done: f64| bar.set_position((100.0 * done) as u64);
     let planned = Plan::new(&copies.disks(), &open_log_view::options(), show);

@@ -116,6 +116,38 @@ mod of_raft {
         check("repair", 0, 2.0);
         assert!(too_costly.is_empty(), "{too_costly:#?}");
     }
+
+    #[test]
+    fn a_restore_does_not_read_group_by_group() {
+        let dir = tempfile::tempdir().unwrap();
+        let (old, new) = (dir.path().join("old"), dir.path().join("new"));
+        let bytes = raft_log(&old);
+        let line = ["restore", new.to_str().unwrap(), "--node", "1", "--accept-loss", "--from"];
+        let reads = Reads::of_command(&[&line[..], &[old.to_str().unwrap()]].concat());
+        println!("restore of {bytes} bytes: {reads:?}");
+        assert!(reads.calls < ENTRIES / 4, "{reads:?}");
+    }
+
+    #[test]
+    fn a_rewrite_does_not_read_group_by_group() {
+        let dir = tempfile::tempdir().unwrap();
+        let bytes = raft_log(dir.path());
+        let view = seawall::LogView::open(dir.path()).unwrap();
+        let path = view.segments()[2].path().to_owned();
+        drop(view);
+        let mut contents = std::fs::read(&path).unwrap();
+        let payload = contents.windows(100).position(|part| part == [7; 100]).unwrap();
+        contents[payload..payload + 100].fill(0xff);
+        std::fs::write(&path, contents).unwrap();
+        let log = dir.path().to_str().unwrap();
+        let plan = Reads::of_command_with_status(&["repair", log], 1);
+        let repair = Reads::of_command(&["repair", log, "--yes", "--accept-loss"]);
+        println!("repair of {bytes} bytes: {plan:?}, {repair:?}");
+        assert!(!path.exists(), "the log was not rewritten");
+        assert!(plan.calls < ENTRIES / 4 && plan.bytes < 5 * bytes, "{plan:?}");
+        // The final open maps nothing, and reads each header for its replay and for the footer.
+        assert!(repair.calls < 3 * ENTRIES, "{repair:?}");
+    }
 }
 
 #[test]

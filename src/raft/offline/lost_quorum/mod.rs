@@ -208,8 +208,9 @@ impl Survey {
         let saved =
             log.save(&again.view, undo_dir, &untouched, &[files_beside_the_log()]).map_err(Error::from)?;
         let log = RaftLog::open_offline(log, &self.options, &again.view)?;
+        let directory = fingerprint_of(&**log.wal().disk())?;
         for recovery in recoveries {
-            drop(log.submit_with(recovery_batch(&log, recovery)?, Flush::WithNext)?);
+            drop(log.submit_with(recovery_batch(&log, recovery, directory)?, Flush::WithNext)?);
         }
         log.sync()?;
         let done = saved.finish(Repaired::nothing()).map_err(Error::from)?;
@@ -238,12 +239,16 @@ fn despite_corruption(view: &LogView, needed: &BTreeSet<u64>) -> Result<RaftView
     problems.into_iter().find(|problem| !spares_needed(problem)).map_or(Ok(groups), Err)
 }
 
-fn fingerprint_of(disk: &dyn Disk) -> Result<Option<DirectoryFingerprint>, Error> {
+pub(super) fn fingerprint_of(disk: &dyn Disk) -> Result<Option<DirectoryFingerprint>, Error> {
     Ok(DirectoryFingerprint::of(disk).map_err(LogError::at("open", disk.path().to_owned()))?)
 }
 
 /// One recovery as an ordinary, fully validated batch.
-pub(super) fn recovery_batch(log: &RaftLog, recovery: &Recovery) -> Result<WriteBatch, Error> {
+pub(super) fn recovery_batch(
+    log: &RaftLog,
+    recovery: &Recovery,
+    directory: Option<DirectoryFingerprint>,
+) -> Result<WriteBatch, Error> {
     let group = recovery.group();
     let forced = recovery.forced();
     let mut hard = HardState::default();
@@ -251,7 +256,6 @@ pub(super) fn recovery_batch(log: &RaftLog, recovery: &Recovery) -> Result<Write
     hard.vote = recovery.node();
     hard.commit = forced.index;
     let mut entries = recovery.entries().to_vec();
-    let directory = fingerprint_of(&**log.wal().disk())?;
     if let (Some(directory), Some(last)) = (directory, entries.last_mut()) {
         directory.add_to(last);
     }

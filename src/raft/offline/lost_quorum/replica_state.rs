@@ -111,9 +111,17 @@ impl Replica {
     }
 
     /// This replica once it has been copied into another member's log.
-    pub(in crate::raft::offline) fn copied_to(&self, log: &RaftLog) -> Result<Replica, Error> {
-        let directory = Directory(super::fingerprint_of(&**log.wal().disk())?);
-        Ok(Replica { node: log.node_id(), uuid: log.wal().uuid(), directory, ..self.clone() })
+    pub(in crate::raft::offline) fn copied_to(
+        &self,
+        log: &RaftLog,
+        directory: Option<DirectoryFingerprint>,
+    ) -> Replica {
+        Replica {
+            node: log.node_id(),
+            uuid: log.wal().uuid(),
+            directory: Directory(directory),
+            ..self.clone()
+        }
     }
 
     /// The members at the commit index, and those at the end of the log.

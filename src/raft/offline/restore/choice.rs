@@ -1,11 +1,11 @@
 //! Chooses the copy from which one group continues, and finds what that choice loses.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use super::log_copy::LogCopy;
 use super::{Loss, Member, Result};
-use crate::groups;
 use crate::raft::lost_quorum::Replica;
 
 /// A group, with the replica that all its members get.
@@ -26,30 +26,80 @@ struct Candidate<'a> {
     replica: &'a Replica,
 }
 
-impl Choice {
-    /// Chooses the most advanced replica that is whole, if there is one.
-    pub(super) fn of(group: u64, copies: &[LogCopy], losses: &mut Vec<Loss>) -> Result<Option<Choice>> {
-        let mut candidates = Vec::new();
-        for (number, copy) in copies.iter().enumerate() {
-            candidates.extend(copy.replica(group).map(|replica| Candidate { number, copy, replica }));
+/// A candidate whose entries and snapshot have been read.
+struct Intact<'a> {
+    chosen: Candidate<'a>,
+    largest_entry: u64,
+}
+
+/// Finds each group's first candidate that is whole and intact. A round checks the next candidate
+/// of every group that has none yet, in one pass over each copy.
+fn first_intact<'a>(
+    candidates: &BTreeMap<u64, Vec<Candidate<'a>>>,
+    copies: &[LogCopy],
+    mut progress: impl FnMut(f64),
+) -> Result<BTreeMap<u64, Intact<'a>>> {
+    const ENTRIES_PER_REPORT: u64 = 1000;
+    let total: u64 = candidates.values().filter_map(|all| all.first()).map(Candidate::entries).sum();
+    let mut read = 0;
+    progress(0.0);
+    let mut on_read = || {
+        read += 1;
+        if read % ENTRIES_PER_REPORT == 0 {
+            progress((read as f64 / total as f64).min(1.0));
         }
-        // The order of the copies must not decide a tie, because it may differ between machines.
-        candidates.sort_by_key(|it| Reverse((it.replica.rank(), it.replica.node, it.copy.view().end_lsn())));
-        for chosen in candidates.iter().filter(|it| is_whole(it.replica)) {
-            let Some(largest_entry) = chosen.copy.check(group)? else { continue };
-            for other in &candidates {
+    };
+    let mut intact = BTreeMap::new();
+    for round in 0..copies.len() {
+        for (number, copy) in copies.iter().enumerate() {
+            let mut next = BTreeMap::new();
+            for (&group, all) in candidates {
+                if let Some(candidate) = all.iter().filter(|it| is_whole(it.replica)).nth(round)
+                    && candidate.number == number
+                    && !intact.contains_key(&group)
+                {
+                    next.insert(group, *candidate);
+                }
+            }
+            let sizes = copy.check(next.keys().copied(), &mut on_read)?;
+            for (group, chosen) in next {
+                if let Some(&largest_entry) = sizes.get(&group) {
+                    intact.insert(group, Intact { chosen, largest_entry });
+                }
+            }
+        }
+    }
+    Ok(intact)
+}
+
+impl Choice {
+    /// Chooses each group's most advanced replica that is whole and intact, if there is one.
+    pub(super) fn of_all(
+        copies: &[LogCopy],
+        losses: &mut Vec<Loss>,
+        progress: impl FnMut(f64),
+    ) -> Result<Vec<Choice>> {
+        let groups: BTreeSet<u64> = copies.iter().flat_map(LogCopy::groups).collect();
+        let candidates = groups.into_iter().map(|group| (group, Candidate::ranked(group, copies))).collect();
+        let intact = first_intact(&candidates, copies, progress)?;
+        let mut choices = Vec::new();
+        for (&group, candidates) in &candidates {
+            let Some(&Intact { chosen, largest_entry }) = intact.get(&group) else {
+                losses.push(Loss::Group { group });
+                continue;
+            };
+            for other in candidates {
                 losses.extend(chosen.loses(other)?);
             }
             let path = chosen.copy.path().to_owned();
-            return Ok(Some(Choice {
+            choices.push(Choice {
                 replica: chosen.replica.clone(),
                 copy: chosen.number,
                 path,
                 largest_entry,
-            }));
+            });
         }
-        losses.push(Loss::Group { group });
-        Ok(None)
+        Ok(choices)
     }
 
     /// The group.
@@ -107,8 +157,8 @@ impl Choice {
         self.largest_entry
     }
 
-    pub(super) fn copy_in<'a>(&self, copies: &'a [LogCopy]) -> Result<&'a LogCopy> {
-        Ok(copies.get(self.copy).ok_or(groups::Error::internal("a choice is of another plan"))?)
+    pub(super) fn copy_number(&self) -> usize {
+        self.copy
     }
 }
 
@@ -130,6 +180,22 @@ fn is_whole(replica: &Replica) -> bool {
 }
 
 impl Candidate<'_> {
+    /// The replicas of a group, the most advanced first.
+    fn ranked(group: u64, copies: &[LogCopy]) -> Vec<Candidate<'_>> {
+        let mut candidates = Vec::new();
+        for (number, copy) in copies.iter().enumerate() {
+            candidates.extend(copy.replica(group).map(|replica| Candidate { number, copy, replica }));
+        }
+        // The order of the copies must not decide a tie, because it may differ between machines.
+        candidates.sort_by_key(|it| Reverse((it.replica.rank(), it.replica.node, it.copy.view().end_lsn())));
+        candidates
+    }
+
+    fn entries(&self) -> u64 {
+        let state = &self.replica.state;
+        state.last_index.saturating_add(1).saturating_sub(state.first_index)
+    }
+
     /// Returns the loss, if any, of restoring from this candidate instead of `other`.
     fn loses(&self, other: &Candidate<'_>) -> Result<Option<Loss>> {
         let group = self.replica.group;

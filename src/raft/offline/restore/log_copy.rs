@@ -1,12 +1,12 @@
 //! Reads one copy of a member's log, without changing it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use super::{RestoreError, Result};
+use crate::groups::KeyScope;
 use crate::groups::raft_interface::StoredGroup;
-use crate::groups::{self, KeyScope};
 use crate::io::Disk;
 use crate::raft::lost_quorum::{Replica, Survey};
 use crate::raft::store::codec::state_fields;
@@ -80,25 +80,46 @@ impl LogCopy {
         Ok(file.map(|file| self.snapshots.open(group, file)).transpose()?)
     }
 
-    /// Reads the group's entries and snapshot. Returns the size of its largest entry, or `None` if
-    /// anything is corrupt.
-    pub(super) fn check(&self, group: u64) -> Result<Option<u64>> {
-        let read = || -> Result<u64> {
-            if let Some(mut snapshot) = self.snapshot(group)? {
-                snapshot.for_each_chunk(|_| Ok(()))?;
+    /// Reads the entries and snapshots of these groups. Returns the size of the largest entry for
+    /// each group in which nothing is corrupt. `on_read` is called after each entry.
+    pub(super) fn check(
+        &self,
+        groups: impl Iterator<Item = u64>,
+        mut on_read: impl FnMut(),
+    ) -> Result<BTreeMap<u64, u64>> {
+        let mut intact = BTreeMap::new();
+        let mut stored = Vec::new();
+        for group in groups {
+            if unless_corrupt(self.check_snapshot(group))?.is_some() {
+                intact.insert(group, 0);
+                stored.push(self.stored(group)?);
             }
-            let mut largest = 0;
-            self.stored(group)?.for_each_entry(|_, _, payload| {
-                largest = largest.max(payload.len() as u64);
-                Ok::<(), groups::Error>(())
-            })?;
-            Ok(largest)
-        };
-        match read() {
-            Err(RestoreError::Storage(Error::Log(LogError::Corruption(_) | LogError::NotFound { .. }))) => {
-                Ok(None)
-            }
-            largest => largest.map(Some),
         }
+        for (group, index) in StoredGroup::entries_of(&stored) {
+            let Some(largest) = intact.get_mut(&group.id) else { continue };
+            let Some(entry) = unless_corrupt(group.entry(index).map_err(RestoreError::from))? else {
+                intact.remove(&group.id);
+                continue;
+            };
+            *largest = (*largest).max(entry.record.payload().len() as u64);
+            on_read();
+        }
+        Ok(intact)
+    }
+
+    fn check_snapshot(&self, group: u64) -> Result<()> {
+        if let Some(mut snapshot) = self.snapshot(group)? {
+            snapshot.for_each_chunk(|_| Ok(()))?;
+        }
+        Ok(())
+    }
+}
+
+fn unless_corrupt<T>(read: Result<T>) -> Result<Option<T>> {
+    match read {
+        Err(RestoreError::Storage(Error::Log(LogError::Corruption(_) | LogError::NotFound { .. }))) => {
+            Ok(None)
+        }
+        read => read.map(Some),
     }
 }

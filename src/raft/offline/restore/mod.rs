@@ -73,19 +73,14 @@ pub struct Plan {
 impl Plan {
     /// Reads the copies with the codecs and keys of `options`, and checks each chosen entry and
     /// snapshot. If one is corrupt, the group is taken from its next copy. `progress` gets the
-    /// fraction of the groups that is done.
+    /// fraction of the entries that is checked.
     ///
     /// # Errors
     /// As [`Survey::of`](crate::raft::lost_quorum::Survey::of); [`RestoreError::SeveralMembers`].
-    pub fn new(copies: &[Arc<dyn Disk>], options: &Options, mut progress: impl FnMut(f64)) -> Result<Plan> {
+    pub fn new(copies: &[Arc<dyn Disk>], options: &Options, progress: impl FnMut(f64)) -> Result<Plan> {
         let copies = copies.iter().map(|disk| LogCopy::read(disk, options)).collect::<Result<Vec<_>>>()?;
-        let groups: BTreeSet<u64> = copies.iter().flat_map(LogCopy::groups).collect();
-        let mut choices = Vec::new();
         let mut losses = Vec::new();
-        for (done, group) in groups.iter().enumerate() {
-            progress(done as f64 / groups.len() as f64);
-            choices.extend(Choice::of(*group, &copies, &mut losses)?);
-        }
+        let choices = Choice::of_all(&copies, &mut losses, progress)?;
         let mut plan = Plan { copies, options: options.clone(), choices, losses, accepts_loss: false };
         // No member can be given the keys of a log that names none.
         for copy in plan.copies.iter().filter(|copy| copy.member().is_none()) {
@@ -161,8 +156,10 @@ impl Plan {
         }
         let largest_entry = choices.iter().map(|choice| choice.largest_entry()).max().unwrap_or(0);
         let mut log = NewLog::create(disk, self.options_for(member), member, largest_entry)?;
-        for choice in &choices {
-            log.copy_group(choice, choice.copy_in(&self.copies)?)?;
+        for (number, copy) in self.copies.iter().enumerate() {
+            let of_copy: Vec<&Choice> =
+                choices.iter().copied().filter(|it| it.copy_number() == number).collect();
+            log.copy_groups(&of_copy, copy)?;
         }
         if let Some(own) = self.copy_of(member) {
             log.copy_log_keys(own)?;

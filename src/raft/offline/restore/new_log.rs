@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::choice::Choice;
 use super::log_copy::LogCopy;
 use super::{Member, RestoreError, Result};
-use crate::groups::raft_interface::MEMBER_ID;
+use crate::groups::raft_interface::{MEMBER_ID, StoredGroup};
 use crate::groups::{self, KeyScope, State};
 use crate::io::{Disk, names};
-use crate::raft::lost_quorum::{NewMembers, recovery_batch};
+use crate::raft::lost_quorum::{DirectoryFingerprint, NewMembers, fingerprint_of, recovery_batch};
 use crate::raft::store::codec::state_fields::{self, FORGOTTEN, SNAPSHOT};
 use crate::raft::store::keys::LOSS_CLAIMS;
 use crate::raft::store::snapshot::{FileWriter, Meta};
@@ -22,6 +22,7 @@ const BATCH_BYTES: u64 = 1 << 20;
 
 pub(super) struct NewLog {
     log: RaftLog,
+    directory: Option<DirectoryFingerprint>,
     member: Member,
     batch: groups::WriteBatch,
     /// Whether a group shows that the application, and not a host, has driven it.
@@ -43,18 +44,32 @@ impl NewLog {
         let options = RaftOptions::new().wal(with_space_for(options, largest_entry)?);
         let log = options.node_id(member.id()).first_start(true).open_even_if_migrating(disk)?;
         let batch = log.shared().log().batch();
-        Ok(NewLog { log, member, batch, has_member_id: false })
+        let directory = fingerprint_of(&**log.wal().disk())?;
+        Ok(NewLog { log, directory, member, batch, has_member_id: false })
     }
 
-    pub(super) fn copy_group(&mut self, choice: &Choice, copy: &LogCopy) -> Result<()> {
+    /// Copies these groups, which were all chosen from `copy`, in one pass over it.
+    pub(super) fn copy_groups(&mut self, choices: &[&Choice], copy: &LogCopy) -> Result<()> {
+        let groups = choices.iter().map(|choice| copy.stored(choice.group())).collect::<Result<Vec<_>>>()?;
+        for group in &groups {
+            let state = self.copy_state(group.id, group.contents.state(), copy)?;
+            self.batch_for(0)?.create_group(group.id, group.contents.before(), state)?;
+        }
+        for (group, index) in StoredGroup::entries_of(&groups) {
+            let entry = group.entry(index)?;
+            let payload = entry.record.payload();
+            self.batch_for(payload.len())?.append(group.id, index)?.push(
+                entry.term,
+                entry.kind,
+                &[payload],
+            )?;
+        }
+        choices.iter().try_for_each(|choice| self.finish_group(choice, copy))
+    }
+
+    /// Copies a group's keys after its entries, and recovers it if this member leads it first.
+    fn finish_group(&mut self, choice: &Choice, copy: &LogCopy) -> Result<()> {
         let group = choice.group();
-        let stored = copy.stored(group)?;
-        let state = self.copy_state(group, stored.contents.state(), copy)?;
-        self.batch_for(0)?.create_group(group, stored.contents.before(), state)?;
-        stored.for_each_entry(|at, kind, payload| -> Result<()> {
-            self.batch_for(payload.len())?.append(group, at.index)?.push(at.term, kind, &[payload])?;
-            Ok(())
-        })?;
         let id = member_id::encode(self.member.id());
         for (key, value) in copy.keys(group.into()).filter(|(key, _)| *key != LOSS_CLAIMS) {
             self.put(group.into(), key, if key == MEMBER_ID { &id } else { value })?;
@@ -84,9 +99,9 @@ impl NewLog {
 
     fn recover(&mut self, choice: &Choice) -> Result<()> {
         self.submit()?;
-        let replica = choice.replica().copied_to(&self.log)?;
+        let replica = choice.replica().copied_to(&self.log, self.directory);
         let voters = NewMembers::voters(replica.members.voters.iter().copied());
-        let batch = recovery_batch(&self.log, &replica.recovery(&voters.restored())?)?;
+        let batch = recovery_batch(&self.log, &replica.recovery(&voters.restored())?, self.directory)?;
         drop(self.log.submit(batch)?);
         Ok(())
     }
