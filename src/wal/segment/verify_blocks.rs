@@ -26,6 +26,13 @@ pub(crate) struct Window<'a> {
     buf: Vec<u8>,
 }
 
+/// The treatment of the buffered bytes at the start of a range that the buffer has only in part.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Overlap {
+    Keep,
+    Reread,
+}
+
 /// A block header and its digest. A partial block's header is extended to all its records.
 type Header = std::result::Result<(BlockHeader, u32), Invalid>;
 
@@ -43,14 +50,23 @@ impl<'a> Window<'a> {
 
     /// Up to `len` bytes at `offset`; fewer only at the end of the window or the file.
     pub(crate) fn get(&mut self, offset: u64, len: usize) -> std::io::Result<&[u8]> {
+        self.get_with(offset, len, Overlap::Reread)
+    }
+
+    fn get_with(&mut self, offset: u64, len: usize, overlap: Overlap) -> std::io::Result<&[u8]> {
         let room = in_memory(self.end.saturating_sub(offset));
         let len = len.min(room);
         let have = self.start + self.buf.len() as u64;
         if offset < self.start || offset + len as u64 > have {
+            let mut kept = 0;
+            if overlap == Overlap::Keep && (self.start..have).contains(&offset) {
+                kept = in_memory(have - offset);
+                self.buf.copy_within(in_memory(offset - self.start).., 0);
+            }
             self.buf.resize(len.max(WINDOW).min(room), 0);
             self.start = offset;
-            let got = read_full_at(self.file, &mut self.buf, offset)?;
-            self.buf.truncate(got);
+            let got = read_full_at(self.file, self.buf.split_at_mut(kept).1, offset + kept as u64)?;
+            self.buf.truncate(kept + got);
         }
         // The buffer contains `offset`: either it already did, or it was just refilled from there.
         let (_, rest) = self.buf.split_at(in_memory(offset - self.start));
@@ -120,7 +136,9 @@ impl<'a> Window<'a> {
             None => return Ok(None),
         };
         let offset = DATA_START + lsn.since(generation.first_lsn);
-        let bytes = self.get(offset, in_memory(header.padded_len(generation.block_align)))?;
+        // A writer changes a partial block in place, so the buffered part may be outdated.
+        let overlap = if header.kind == BlockKind::Partial { Overlap::Reread } else { Overlap::Keep };
+        let bytes = self.get_with(offset, in_memory(header.padded_len(generation.block_align)), overlap)?;
         Ok(Some(Ok((header, digest, bytes))))
     }
 }
