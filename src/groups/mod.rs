@@ -111,7 +111,7 @@ pub use handles::group::{Entry, Group};
 pub use handles::log::GroupLog;
 pub use handles::scrub::ScrubReport;
 pub use handles::submitting::Submitting;
-pub use offline::verify::{GroupVerifyReport, verify, verify_on};
+pub use offline::verify::{GroupVerifyReport, verify, verify_from, verify_on};
 pub use offline::view::GroupView;
 #[doc(hidden)]
 pub use offline::view::ReadableGroups;

@@ -21,7 +21,10 @@ impl LogView {
         if !self.is_encrypted() && self.damage().is_none() {
             return Ok(());
         }
-        self.segments().iter().try_for_each(SegmentReader::check_keys)?;
+        if self.has_keys().get().is_none() {
+            self.segments().iter().try_for_each(SegmentReader::check_keys)?;
+            self.has_keys().get_or_init(|| ());
+        }
         if self.missing_codec() == Some(encrypted::CODEC) {
             return Err(Error::MissingKey { file: self.path().to_owned(), key: None, given: Vec::new() });
         }

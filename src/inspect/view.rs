@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::error::{Corruption, Error, LogUuid, Result};
 use crate::format::encrypted;
@@ -18,7 +18,7 @@ use crate::wal::parallel::Cores;
 use crate::wal::recovery::{
     Catalog, ScanOptions, Unchained, assumed, open_log, predecessors_since, scan_tail,
 };
-use crate::wal::segment::{Segment, SegmentReader, SuperblockFile, last_block_end, load_footer};
+use crate::wal::segment::{Segment, SegmentReader, Summary, SuperblockFile, last_block_end, load_footer};
 
 /// A read-only, point-in-time view of a log. It does not include later writes.
 ///
@@ -42,6 +42,15 @@ pub struct LogView {
     /// The oldest segment that the log retained when the view was taken.
     oldest: SegmentId,
     checkpoint: Option<Checkpoint>,
+    cache: Arc<Cache>,
+}
+
+/// Results that take a pass over the newest segment. Clones of a view share them, until their keys
+/// or codecs change. A failure is never cached.
+#[derive(Debug, Default)]
+struct Cache {
+    has_keys: OnceLock<()>,
+    newest_summary: OnceLock<Summary>,
 }
 
 impl LogView {
@@ -90,6 +99,7 @@ impl LogView {
     pub fn with_codecs_of(mut self, options: &Options) -> Self {
         if options.is_encrypted() {
             self.segments.iter_mut().for_each(|segment| segment.decoder.set_keys(options.keys().clone()));
+            self.cache = Arc::default();
         }
         options.codecs().fold(self, |view, codec| view.decode_with(Arc::clone(codec)))
     }
@@ -154,6 +164,7 @@ impl LogView {
             standby: standby_of(disk),
             oldest: sb.oldest,
             checkpoint: sb.checkpoint,
+            cache: Arc::default(),
         })
     }
 
@@ -189,6 +200,7 @@ impl LogView {
             disk: Arc::clone(disk),
             oldest: sb.oldest,
             checkpoint: sb.checkpoint,
+            cache: Arc::default(),
         }
     }
 
@@ -209,7 +221,19 @@ impl LogView {
         for segment in &mut self.segments {
             segment.decoder.add(Arc::clone(&codec));
         }
+        self.cache = Arc::default();
         self
+    }
+
+    /// Set once [`LogView::check_keys`] has succeeded.
+    pub(super) fn has_keys(&self) -> &OnceLock<()> {
+        &self.cache.has_keys
+    }
+
+    /// The summary of the newest segment, once a higher layer has built it from intact records. It
+    /// stands in for the footer that this segment lacks.
+    pub(crate) fn newest_summary(&self) -> &OnceLock<Summary> {
+        &self.cache.newest_summary
     }
 
     /// The log's identity.

@@ -98,7 +98,7 @@ pub use node::{
     ProposalError, ProposalId, ReadError, ReadId, RepairMessage, Role, SnapshotReceiving, SnapshotWriter,
     drive_all, drive_all_async,
 };
-pub use offline::verify::{RaftVerifyReport, verify, verify_on};
+pub use offline::verify::{RaftVerifyReport, verify, verify_from, verify_on};
 pub use offline::view::RaftView;
 pub use store::batch::WriteBatch;
 pub use store::log::RaftLog;

@@ -62,8 +62,7 @@ fn repeat<E>(mut purge: impl FnMut() -> Result<PurgeReport, E>) -> Result<Purged
     }
 }
 
-fn purge(args: &Args) -> Result<Purged, Failure> {
-    let view = open_log_view::open_damaged(&args.dir)?;
+fn purge(args: &Args, view: LogView) -> Result<Purged, Failure> {
     let kind = space_usage::kind(&args.dir, &view);
     let options = options(&view);
     let relocatable = view.segments().iter().map(file_size).sum::<u64>().max(1);
@@ -97,10 +96,10 @@ fn purge(args: &Args) -> Result<Purged, Failure> {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
-    let files = || open_log_view::open_damaged(&args.dir).map(|log| DiskUsage::of(&args.dir, &log));
-    let before = files()?.allocated_bytes();
-    let Purged { segments, bytes, last } = purge(args)?;
-    let files = files()?;
+    let view = open_log_view::open_damaged(&args.dir)?;
+    let before = DiskUsage::of(&args.dir, &view).allocated_bytes();
+    let Purged { segments, bytes, last } = purge(args, view)?;
+    let files = DiskUsage::of(&args.dir, &LogView::open_damaged(&args.dir)?);
     let pins: Vec<_> = last.pinned_by.iter().map(|pin| pin.group).collect();
     if format == Format::Json {
         let document = json!({

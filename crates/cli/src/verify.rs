@@ -256,8 +256,8 @@ pub(crate) fn verify_disk(disk: &Arc<dyn Disk>) -> Result<Verified, Failure> {
     let mut kind = space_usage::likely_kind(disk.path(), &log);
     let found = loop {
         match kind {
-            Kind::Raft => break verify_raft(disk, progress())?,
-            Kind::Groups => break verify_groups(disk, progress())?,
+            Kind::Raft => break verify_raft(disk, &log, progress())?,
+            Kind::Groups => break verify_groups(disk, &log, progress())?,
             Kind::Records => {}
         }
         let report = seawall::verify_on_with(disk, progress())?;
@@ -301,8 +301,12 @@ fn unchecked(checks: &[&str], missing: &[seawall::Error]) -> Result<Vec<String>,
     missing.iter().map(describe).collect()
 }
 
-fn verify_groups(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
-    let found = seawall::groups::verify_on(disk, &open_log_view::options(), progress)?;
+fn verify_groups(
+    disk: &Arc<dyn Disk>,
+    log: &LogView,
+    progress: impl FnMut(VerifyProgress),
+) -> Result<Verified, Failure> {
+    let found = seawall::groups::verify_from(Some(log), disk, &open_log_view::options(), progress)?;
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: None, problems };
@@ -311,10 +315,14 @@ fn verify_groups(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> 
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-fn verify_raft(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
+fn verify_raft(
+    disk: &Arc<dyn Disk>,
+    log: &LogView,
+    progress: impl FnMut(VerifyProgress),
+) -> Result<Verified, Failure> {
     use seawall::raft::RaftOptions;
     let options = RaftOptions::new().wal(open_log_view::options());
-    let found = seawall::raft::verify_on(disk, &options, progress)?;
+    let found = seawall::raft::verify_from(Some(log), disk, &options, progress)?;
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: Some(found.snapshots), problems };
@@ -324,7 +332,7 @@ fn verify_raft(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Re
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
-fn verify_raft(_: &Arc<dyn Disk>, _: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
+fn verify_raft(_: &Arc<dyn Disk>, _: &LogView, _: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
     Err(Failure::Undone("this build has no Raft layer".to_owned()))
 }
 

@@ -73,14 +73,28 @@ pub fn verify_on(
     options: &Options,
     progress: impl FnMut(VerifyProgress),
 ) -> Result<GroupVerifyReport> {
+    verify_from(None, disk, options, progress)
+}
+
+/// Like [`verify_on`], but begins with `opened`, a view of `disk` with the codecs of `options`.
+///
+/// # Errors
+/// As [`verify_on`].
+#[doc(hidden)]
+pub fn verify_from(
+    opened: Option<&LogView>,
+    disk: &Arc<dyn Disk>,
+    options: &Options,
+    progress: impl FnMut(VerifyProgress),
+) -> Result<GroupVerifyReport> {
     let log = verify_on_with(disk, progress)?;
-    let Verified { seen: (groups, missing), problems } = verify_groups(disk, options, look)?;
+    let Verified { seen: (groups, missing), problems } = verify_groups(opened, disk, options, look)?;
     Ok(GroupVerifyReport { log, groups, problems, unchecked: missing.into_iter().collect() })
 }
 
 /// The problems that [`verify_on`] finds beyond those of the WAL, which is not verified.
 pub(in crate::groups) fn problems_of_groups(disk: &Arc<dyn Disk>, options: &Options) -> Result<Vec<Error>> {
-    Ok(verify_groups(disk, options, look)?.problems)
+    Ok(verify_groups(None, disk, options, look)?.problems)
 }
 
 /// The number of groups, and the codec or key that is missing.
@@ -99,16 +113,22 @@ pub(crate) struct Verified<T, E> {
 }
 
 /// Checks the log's owner, and runs `look` until its findings cannot be caused by a concurrent
-/// writer. `look` returns its result and the problems that it found.
+/// writer. `look` returns its result and the problems that it found. The first pass uses `opened`,
+/// unless a writer has released any of it, because each new view scans the newest segment.
 pub(crate) fn verify_groups<T: Default, E: Problem>(
+    opened: Option<&LogView>,
     disk: &Arc<dyn Disk>,
     options: &Options,
     look: impl Fn(&LogView) -> Result<(T, Vec<E>), E>,
 ) -> Result<Verified<T, E>, E> {
-    let pass = read_until_confirmed(disk, || match LogView::open_damaged_on(disk) {
+    let mut opened = opened.filter(|view| matches!(view.has_changed(), Ok(false)));
+    let mut next_view = || match opened.take() {
+        Some(view) => Ok(view.clone()),
+        None => LogView::open_damaged_on(disk).map(|view| view.with_codecs_of(options)),
+    };
+    let pass = read_until_confirmed(disk, || match next_view() {
         Ok(view) => {
             options.check_owner(disk.path(), view.owner())?;
-            let view = view.with_codecs_of(options);
             let (seen, mut problems) = look(&view)?;
             problems.extend(view.authenticate().into_iter().map(E::from));
             Ok(Pass { oldest: view.oldest(), seen, problems })
@@ -143,7 +163,7 @@ impl<T, E: Problem> Pass<T, E> {
 /// is omitted from the result, since the WAL's own verification reports it.
 fn read_until_confirmed<T, E: Problem>(
     disk: &Arc<dyn Disk>,
-    look: impl Fn() -> Result<Pass<T, E>, E>,
+    look: impl FnMut() -> Result<Pass<T, E>, E>,
 ) -> Result<Pass<T, E>, E> {
     let faults = |pass: &Result<Pass<T, E>, E>| pass.as_ref().map_or(Vec::new(), Pass::faults);
     match until_certain(disk, look, faults) {

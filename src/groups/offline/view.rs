@@ -12,7 +12,7 @@ use crate::error::{Corruption, Error as LogError};
 use crate::groups::codec::key_record::{KeyAction, KeyKind, KeyRecord};
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::codec::{Kind, StateKind};
-use crate::groups::open::replay::{MergeError, Part, Salvaged, log_keys_of, merge, salvage};
+use crate::groups::open::replay::{MergeError, Part, Salvaged, log_keys_of, merge, salvage_cached};
 use crate::groups::summary::builder::States;
 use crate::groups::summary::decode::Effects;
 use crate::groups::summary::{Before, Effect};
@@ -123,7 +123,7 @@ impl GroupView {
 
     fn salvage_with(log: &LogView, states: States) -> Result<(GroupView, Vec<Error>)> {
         let Salvaged { groups: mut merged, mut log_keys, problems: mut wrong } =
-            salvage(log.segments(), states)?;
+            salvage_cached(log.segments(), states, log.newest_summary())?;
         if states == States::FromLabels {
             // The fields and keys that came from footers may be outdated.
             for (_, contents) in &mut merged {

@@ -85,9 +85,23 @@ pub fn verify_on(
     options: &RaftOptions,
     progress: impl FnMut(VerifyProgress),
 ) -> Result<RaftVerifyReport> {
+    verify_from(None, disk, options, progress)
+}
+
+/// Like [`verify_on`], but begins with `opened`, a view of `disk` with the codecs of `options`.
+///
+/// # Errors
+/// As [`verify_on`].
+#[doc(hidden)]
+pub fn verify_from(
+    opened: Option<&LogView>,
+    disk: &Arc<dyn Disk>,
+    options: &RaftOptions,
+    progress: impl FnMut(VerifyProgress),
+) -> Result<RaftVerifyReport> {
     let below = options.below()?;
     let mut log = verify_on_with(disk, progress)?;
-    let Verified { seen, problems } = verify_groups(disk, &below, |view| look(disk, view))?;
+    let Verified { seen, problems } = verify_groups(opened, disk, &below, |view| look(disk, view))?;
     log.foreign.extend(foreign(disk)?);
     let Seen { groups, snapshots, missing } = seen;
     Ok(RaftVerifyReport { log, groups, snapshots, problems, unchecked: missing.into_iter().collect() })
@@ -95,7 +109,7 @@ pub fn verify_on(
 
 /// The problems that [`verify_on`] finds beyond those of the WAL, which is not verified.
 pub(super) fn problems_of_groups(disk: &Arc<dyn Disk>, options: &RaftOptions) -> Result<Vec<Error>> {
-    Ok(verify_groups(disk, &options.below()?, |view| look(disk, view))?.problems)
+    Ok(verify_groups(None, disk, &options.below()?, |view| look(disk, view))?.problems)
 }
 
 /// The findings of one read pass, apart from its problems.

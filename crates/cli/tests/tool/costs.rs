@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use seawall::groups::GroupOptions;
+use seawall::streams::Streams;
 use seawall::{Batch, Options, Wal};
 
 use crate::read_counts::Reads;
@@ -38,6 +39,68 @@ fn no_command_takes_a_pass_to_learn_that_a_log_is_plain() {
             "{command}: {reads:?}"
         );
     }
+}
+
+/// Counts the passes of each command line over a log in `dir` that is one segment of `bytes`.
+fn check_passes(dir: &Path, bytes: u64, options: &[&str], limits: &[(&str, f64)]) {
+    let mut too_costly = Vec::new();
+    for (line, limit) in limits {
+        let args: Vec<_> = line.split(' ').chain(dir.to_str()).chain(options.iter().copied()).collect();
+        let passes = Reads::of_command(&args).bytes as f64 / bytes as f64;
+        println!("{line} {options:?}: {passes:.2} passes");
+        if passes > *limit {
+            too_costly.push(format!("{line}: {passes:.2} passes"));
+        }
+    }
+    assert!(too_costly.is_empty(), "{too_costly:#?}");
+}
+
+/// Nearly fills one segment with a stream, in blocks that are a little larger than a scan's reads.
+/// Returns the log's size in bytes.
+fn one_segment_of_a_stream(dir: &Path, options: Options) -> u64 {
+    let size = 8 << 20;
+    let options =
+        options.first_segment_size(size).segment_size(size).compression(seawall::Compression::Never);
+    let streams = Streams::of(GroupOptions::new().wal(options).open(dir).unwrap()).unwrap();
+    let stream = streams.stream("orders").unwrap();
+    for _ in 0..29 {
+        let mut batch = streams.batch();
+        (0..66).for_each(|_| batch.append(&stream, [7; 4000], 1));
+        streams.commit(&batch).unwrap();
+    }
+    streams.log().close().unwrap();
+    assert_eq!(streams.log().wal().segments().len(), 1);
+    streams.log().wal().durable_lsn().get()
+}
+
+#[test]
+fn commands_open_one_view_and_replay_its_groups_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let bytes = one_segment_of_a_stream(dir.path(), Options::new());
+    // The view, the checksums, the replay and the space usage take a pass each.
+    let limits = [
+        ("dump --stream orders --index 7", 5.7),
+        ("verify", 4.1),
+        ("inspect", 5.1),
+        ("groups", 5.1),
+        ("map", 5.1),
+        ("purge", 5.5),
+    ];
+    check_passes(dir.path(), bytes, &[], &limits);
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+fn commands_check_the_keys_of_a_view_once() {
+    use seawall_test_support::encryption::{key, with_keys};
+
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
+    let keys = dir.path().join("keys");
+    seawall::encryption::KeyFile::new(&keys).create_with(&key(1)).unwrap();
+    let bytes = one_segment_of_a_stream(&log, Options::new().encryption(with_keys(&[1])));
+    let limits = [("verify", 6.2), ("groups", 7.2)];
+    check_passes(&log, bytes, &["--key-file", keys.to_str().unwrap()], &limits);
 }
 
 #[test]
