@@ -16,12 +16,19 @@ use seawall::format::superblock;
 /// An unchanged log is read at least once in this many polls.
 const MAX_BACKOFF: u64 = 256;
 
+/// An unchanged log without a torn tail is first read again after this many polls.
+const MIN_BACKOFF_IF_INTACT: u64 = 16;
+
 /// More than the size of a superblock's file.
 const SUPERBLOCK_LIMIT: u64 = 64 << 10;
 
 /// The parts of a log's files that change when it gets a record.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Probes(Vec<Probe>);
+pub(super) struct Probes {
+    parts: Vec<Probe>,
+    /// A write that has only begun usually reads as a torn tail.
+    is_torn: bool,
+}
 
 #[derive(Clone, PartialEq, Eq)]
 struct Probe {
@@ -41,12 +48,12 @@ impl Probes {
             let range = end.saturating_sub(u64::from(newest.block_align()))..end + BLOCK_HEADER as u64;
             probes.push(Probe { file: newest.path().to_owned(), range });
         }
-        Probes(probes)
+        Probes { parts: probes, is_torn: !log.would_cut().is_empty() }
     }
 
     fn sample(&self) -> io::Result<Sample> {
         let mut bytes = Vec::with_capacity(16 << 10);
-        for Probe { file, range } in &self.0 {
+        for Probe { file, range } in &self.parts {
             let mut file = match File::open(file) {
                 Ok(file) => file,
                 // A file's absence is a state like any other.
@@ -85,6 +92,9 @@ impl Watch {
         // A write that had only begun when the log was read may complete beyond the probes, so an
         // unchanged log is still read, with exponential backoff.
         self.unchanged_polls += 1;
+        if !probes.is_torn && self.unchanged_polls < MIN_BACKOFF_IF_INTACT {
+            return false;
+        }
         self.unchanged_polls.is_power_of_two() || self.unchanged_polls.is_multiple_of(MAX_BACKOFF)
     }
 }
@@ -94,6 +104,20 @@ mod tests {
     use seawall::{Batch, Options};
 
     use super::*;
+
+    #[test]
+    fn an_unchanged_log_is_read_again_soon_only_if_it_is_torn() {
+        let dir = tempfile::tempdir().unwrap();
+        Options::new().open(dir.path()).unwrap().append(b"record").unwrap();
+        let intact = Probes::of(dir.path(), &LogView::open(dir.path()).unwrap());
+        let torn = Probes { is_torn: true, ..intact.clone() };
+        let reads = |probes| {
+            let mut watch = Watch::default();
+            (0..40).filter(|_| watch.should_read(probes)).collect::<Vec<_>>()
+        };
+        assert_eq!(reads(&intact), [0, 16, 32]);
+        assert_eq!(reads(&torn), [0, 1, 2, 4, 8, 16, 32]);
+    }
 
     #[test]
     fn every_write_changes_the_probed_bytes() {
