@@ -4,6 +4,7 @@
 mod dropped_futures;
 mod purging;
 mod reading;
+mod reopening;
 mod repairing;
 mod streams;
 

@@ -67,6 +67,10 @@ impl SegmentSource for SegmentManager {
         self.free_space_for_block()
     }
 
+    fn is_plain(&self) -> bool {
+        !self.has_higher_layer()
+    }
+
     fn is_reserve_whole(&self) -> bool {
         self.reserve.is_whole()
     }

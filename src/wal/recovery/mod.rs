@@ -42,7 +42,8 @@
 //! * A new salt cannot be given to the old file, because all its checksums depend on it.
 //!
 //! So each run that appends leaves a segment, and a later open reads its header and its footer.
-//! A checkpoint, a release or a purge frees those segments like any others.
+//! A checkpoint, a release or a purge frees those segments like any others. A plain log's run
+//! prepares no second segment until it has appended 64 KiB.
 
 mod broken_chain;
 mod checkpoint;

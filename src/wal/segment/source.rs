@@ -48,6 +48,11 @@ pub(crate) trait SegmentSource: fmt::Debug + Send + Sync {
     /// Returns whether anything was freed, in which case the write is worth retrying.
     fn reclaim_space(&self) -> bool;
 
+    /// Whether no higher layer owns the log.
+    fn is_plain(&self) -> bool {
+        false
+    }
+
     /// Whether the reserve has its full size. This does no I/O.
     fn is_reserve_whole(&self) -> bool {
         false

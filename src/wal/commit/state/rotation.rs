@@ -15,7 +15,8 @@ use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::{Segment, SegmentSource, SpacePool};
 
 /// A log requests its second segment once it has used this many bytes of its first. A log that
-/// stays smaller, as in most of an application's tests, never pays for a second segment.
+/// stays smaller, as in most of an application's tests, never pays for a second segment. A plain
+/// log does the same after each open, because a short run would prepare that segment in vain.
 const SECOND_SEGMENT_AFTER: u64 = 64 << 10;
 
 /// The state of the segment after the current one.
@@ -30,7 +31,8 @@ enum Next {
     /// The segment will be requested once the block in flight is written. An earlier request would
     /// compete with that block for disk space.
     Deferred,
-    /// The log is in its first segment, and requests the second when its records reach this LSN.
+    /// The log is in its first segment, or its first since the open, and requests the second when
+    /// its records reach this LSN.
     NotBefore(Lsn),
     /// Preparing the segment failed. No data is affected: the commit that needs the segment gets
     /// the error, and the request is repeated.
@@ -78,6 +80,8 @@ impl Attempts {
 pub(crate) struct Rotation {
     /// `None` until the first segment is needed, and after [`Rotation::abandon`].
     current: Option<Arc<Segment>>,
+    /// Whether the log has had a current segment since the open.
+    has_begun: bool,
     /// A segment that takes no further data blocks, although it has space.
     retired: Option<SegmentId>,
     next: Next,
@@ -103,6 +107,7 @@ impl Rotation {
     /// request.
     pub(super) fn new(current: Option<Arc<Segment>>) -> Self {
         Rotation {
+            has_begun: current.is_some(),
             current,
             retired: None,
             next: Next::Requested,
@@ -205,7 +210,10 @@ impl Rotation {
         match std::mem::replace(&mut self.next, Next::Requested) {
             Next::Ready(segment) if pool.may_use(segment.pool) => {
                 let first = segment.first_lsn();
-                if successor_can_wait(&segment) {
+                let is_first_of_plain_run =
+                    !self.has_begun && segment.pool == SpacePool::Ordinary && segments.is_plain();
+                self.has_begun = true;
+                if (first == Lsn::ZERO || is_first_of_plain_run) && successor_can_wait(&segment) {
                     self.next = Next::NotBefore(first.plus(SECOND_SEGMENT_AFTER));
                 } else {
                     segments.request(segment.limit(), SpacePool::Ordinary);
@@ -259,6 +267,7 @@ impl Rotation {
         let unfit = match std::mem::replace(&mut self.next, Next::Requested) {
             Next::Oversized { prepared: Ok(segment), .. } if can_hold(&segment, len) => {
                 segments.request(segment.limit(), SpacePool::Ordinary);
+                self.has_begun = true;
                 self.retired = Some(segment.id());
                 self.current = Some(Arc::clone(&segment));
                 return Ok(Some(segment));
@@ -372,13 +381,11 @@ impl Rotation {
     }
 }
 
-/// Whether this is the log's first segment, and so large that seven eighths of it are left after
+/// Whether a first segment is so large that seven eighths of it are left after
 /// [`SECOND_SEGMENT_AFTER`]. A log with a standby (whose calls have a timeout) does not wait,
 /// because it probes the standby whenever it has prepared a segment.
 fn successor_can_wait(segment: &Segment) -> bool {
-    segment.first_lsn() == Lsn::ZERO
-        && segment.generation.capacity >= 8 * SECOND_SEGMENT_AFTER
-        && !segment.file.has_timeout()
+    segment.generation.capacity >= 8 * SECOND_SEGMENT_AFTER && !segment.file.has_timeout()
 }
 
 /// Whether an empty segment can hold a block with `len` bytes of records.
