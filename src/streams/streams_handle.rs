@@ -3,15 +3,17 @@
 //! The handle has no state of its own. The name table belongs to the log, which checks a new name
 //! when the creating batch commits. No lock is held during a sync.
 
+use std::collections::HashSet;
 use std::path::Path;
 
+use super::bulk_submit::submit_in_batches;
 use super::error::{Result, check_name, is_conflict};
 use super::stream::Stream;
 use super::untagged;
 use crate::Flush;
 use crate::groups::types::stream_owner::random_id;
 use crate::groups::types::stream_tag::{self, Tag};
-use crate::groups::{Error as GroupError, GroupLog, State};
+use crate::groups::{Error as GroupError, GroupLog, ReserveUse, State, WriteBatch};
 
 /// The named streams of a log. All handles on one log see the same streams.
 ///
@@ -75,10 +77,30 @@ impl Streams {
     /// # Errors
     /// As [`Streams::stream`].
     pub fn create_all<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> Result<Vec<Stream>> {
-        let streams = names.into_iter().map(|name| self.find_or_create(name.as_ref(), Flush::WithNext));
+        let names: Vec<N> = names.into_iter().collect();
+        self.create_missing(names.iter().map(N::as_ref))?;
+        let streams = names.iter().map(|name| self.find_or_create(name.as_ref(), Flush::WithNext));
         let streams = streams.collect::<Result<Vec<_>>>()?;
         self.sync()?;
         Ok(streams)
+    }
+
+    /// Creates the streams that do not exist, in few batches and without a sync.
+    fn create_missing<'a>(&self, names: impl Iterator<Item = &'a str>) -> Result<()> {
+        self.log.wal().opener().check()?;
+        // A batch that uses one name twice would conflict with itself.
+        let mut seen = HashSet::new();
+        let names: Vec<&str> = names.filter(|name| seen.insert(*name)).collect();
+        names.iter().copied().try_for_each(check_name)?;
+        let create = |batch: &mut WriteBatch, name: &&str| {
+            if self.find(name).is_none() {
+                batch.create_group(self.log.all_groups().unused_id(), None, new_state(name, random_id()))?;
+            }
+            Ok(0)
+        };
+        // A State also has a header, and one for its field.
+        let largest = names.iter().map(|name| name.len()).max().unwrap_or(0) + 128;
+        Ok(submit_in_batches(&self.log, &names, largest, ReserveUse::Never, &create, &mut 0)?)
     }
 
     /// Finds or creates the stream with this name. Its creation may not be durable yet.
@@ -92,9 +114,8 @@ impl Streams {
             }
             let group_id = self.log.all_groups().unused_id();
             let id = random_id();
-            let state = State::new().with(stream_tag::FIELD, Tag::position(id), name.as_bytes());
             let mut batch = self.log.batch();
-            let created = batch.create_group(group_id, None, state).and_then(|()| {
+            let created = batch.create_group(group_id, None, new_state(name, id)).and_then(|()| {
                 let group = self.log.created_by(&mut batch, group_id)?;
                 let ticket = self.log.submit_with(batch, flush)?;
                 if flush == Flush::ByCaller {
@@ -160,4 +181,9 @@ impl Streams {
     pub fn sync(&self) -> Result<()> {
         Ok(self.log.sync()?)
     }
+}
+
+/// The state of a new stream.
+fn new_state(name: &str, id: u64) -> State {
+    State::new().with(stream_tag::FIELD, Tag::position(id), name.as_bytes())
 }

@@ -245,3 +245,36 @@ fn a_trim_searches_the_log_once_for_all_ages() {
     assert_eq!(streams.trim(keep).unwrap().records, STREAMS / 2);
     assert!(all.iter().step_by(2).all(|stream| stream.offsets().unwrap().is_empty()));
 }
+
+#[test]
+fn reading_one_message_looks_up_few_entries() {
+    let _alone = ALONE.lock();
+    let dir = tempfile::tempdir().unwrap();
+    let options = GroupOptions::new().wal(Options::new().threads(false));
+    let streams = Streams::of(options.open_on(Meter::default().disk(dir.path())).unwrap()).unwrap();
+    let stream = streams.stream("orders").unwrap();
+    let mut batch = streams.batch();
+    (0..1000).for_each(|_| batch.append(&stream, [7; 10], 1));
+    streams.commit(&batch).unwrap();
+    assert_eq!(stream.read(0, u64::MAX).unwrap().len(), 1000);
+    // Each entry that is looked up takes 16 bytes.
+    let before = allocated_in_total();
+    assert_eq!(stream.read(500, 10).unwrap().len(), 1);
+    let allocated = allocated_in_total() - before;
+    assert!(allocated < 2000, "{allocated} bytes");
+}
+
+#[test]
+fn creating_many_streams_takes_few_batches() {
+    let _alone = ALONE.lock();
+    let dir = tempfile::tempdir().unwrap();
+    let streams = open(Meter::default().disk(dir.path()), Options::new());
+    let existing = streams.stream("7").unwrap();
+    let names: Vec<String> = (0..3000).map(|n| (n % 2000).to_string()).collect();
+    let created = streams.create_all(&names).unwrap();
+    assert!(created.iter().map(|stream| stream.name()).eq(&names));
+    assert_eq!([created[7].id(), created[2007].id()], [existing.id(); 2]);
+    assert_eq!(streams.all().len(), 2000);
+    let batches = streams.log().wal().stats().batches;
+    assert!(batches < 10, "{batches} batches");
+}

@@ -16,7 +16,11 @@ use crate::groups::types::state::EntryKind;
 use crate::{Label, Lsn, Reader, Record, SegmentReader, StoredRecord, StreamRange};
 
 /// The number of positions that are looked up per acquisition of the group's lock.
-const STRIDE: usize = 256;
+const STRIDE: u64 = 256;
+
+/// The size of the first lookup in a range that exceeds [`STRIDE`]. Such a range often only says
+/// where the group ends, and a limit on the bytes stops the read after a few entries.
+const FIRST_STRIDE: u64 = 16;
 
 /// Prefetch distance, in entries. When groups interleave, each entry is on a different page.
 const AHEAD: usize = 4;
@@ -57,8 +61,10 @@ impl<'a> Entries<'a> {
         let mut epoch = self.store.wal.shrink_epoch();
         let mut reader = self.store.wal.reader();
         let mut next = range.start;
+        let mut stride = if range.end.saturating_sub(next) > STRIDE { FIRST_STRIDE } else { STRIDE };
         while next < range.end {
-            self.look_up(next..range.end, &mut lsns, &mut terms)?;
+            self.look_up(next..range.end.min(next.saturating_add(stride)), &mut lsns, &mut terms)?;
+            stride = STRIDE;
             for (n, (lsn, term)) in lsns.iter().zip(&terms).enumerate() {
                 if let Some(ahead) = lsns.get(n + AHEAD) {
                     reader.prefetch(*ahead);
@@ -81,14 +87,13 @@ impl<'a> Entries<'a> {
         Ok(())
     }
 
-    /// Looks up the LSNs and terms of the next entries of `range`: at least one entry, and at most
-    /// `STRIDE`.
+    /// Looks up the LSNs and terms of the entries of `range` that exist, which is at least one.
     fn look_up(&self, range: Range<u64>, lsns: &mut Vec<Lsn>, terms: &mut Vec<u64>) -> Result<()> {
         lsns.clear();
         terms.clear();
         let contents = self.group.contents.read();
         self.check_range(range.start, &contents)?;
-        let end = range.end.min(contents.end_index()).min(range.start.saturating_add(STRIDE as u64));
+        let end = range.end.min(contents.end_index());
         contents.positions.copy(range.start, end, lsns);
         terms.extend((range.start..end).map_while(|index| contents.terms.get(index)));
         if lsns.len() as u64 != end - range.start || terms.len() != lsns.len() {
