@@ -16,13 +16,18 @@ use crate::report::Outcome;
 use crate::run::{ALL, Case, GROUPED, Run, case};
 use crate::writes::{copy_job, open_job, rewrite_job};
 
+const DUMPS_DEAD_RECORDS: &str = "`dump` also prints overwritten and relocated records, which no index has, \
+    so it reads the headers in each segment that has the group: here, in the whole log";
+
 /// In a command line, `@` stands for the directory that the case passes, and `NEW` for an unused
 /// path.
 pub(crate) const CASES: &[Case] = &[
     case("seawall verify", ALL, |run| on_log(run, &verify_job(run), "verify @")),
-    case("seawall inspect", ALL, |run| on_log(run, &listing_job(run), "inspect @")),
-    case("seawall inspect --group", "groups raft", |run| on_log(run, &view_job(run), "inspect @ --group 1")),
-    case("seawall groups", GROUPED, |run| on_log(run, &listing_job(run), "groups @")),
+    case("seawall inspect", ALL, |run| on_log(run, &checked_listing_job(run), "inspect @")),
+    case("seawall inspect --group", "groups raft", |run| {
+        on_log(run, &verify_job(run), "inspect @ --group 1")
+    }),
+    case("seawall groups", GROUPED, |run| on_log(run, &checked_listing_job(run), "groups @")),
     case("seawall map", ALL, |run| on_log(run, &verify_job(run), "map @")),
     case("seawall report", ALL, |run| on_log(run, &verify_job(run), "report @ --html NEW")),
     case("seawall dump", ALL, |run| on_log(run, &[Read(run.records), Print(run.records)], "dump @")),
@@ -32,13 +37,16 @@ pub(crate) const CASES: &[Case] = &[
     }),
     case("seawall dump --group", "groups-many raft-many", |run| {
         on_log(run, &few_job(run), "dump @ --group 1")
-    }),
+    })
+    .needs_more(DUMPS_DEAD_RECORDS),
     case("seawall dump --stream", "streams-many", |run| {
         on_log(run, &few_job(run), "dump @ --stream stream-1")
-    }),
+    })
+    .needs_more(DUMPS_DEAD_RECORDS),
     case("seawall dump --group --index", "groups raft", |run| {
         on_log(run, &few_job(run), "dump @ --group 1 --index 7")
-    }),
+    })
+    .needs_more(DUMPS_DEAD_RECORDS),
     case("seawall dump --from", ALL, |run| {
         on_log(run, &few_job(run), &format!("dump @ --from {}", near_end(run)))
     }),
@@ -102,6 +110,11 @@ pub(crate) const CASES: &[Case] = &[
 /// Learns the groups, and prints a line for each.
 fn listing_job(run: &Run<'_>) -> Vec<Step> {
     [&view_job(run)[..], &[Print(run.groups + run.segments)]].concat()
+}
+
+/// `inspect` and `groups` report the same corruption as `verify`, so their job includes its pass.
+fn checked_listing_job(run: &Run<'_>) -> Vec<Step> {
+    [&verify_job(run)[..], &[Print(run.groups + run.segments)]].concat()
 }
 
 /// Learns the groups, and prints a few records.

@@ -58,7 +58,9 @@ impl Probe {
             let totals = self.totals();
             std::thread::sleep(Duration::from_millis(15));
             let later = self.totals();
-            if later.bytes_written == totals.bytes_written && later.cpu_micros - totals.cpu_micros < 1000 {
+            let is_quiet =
+                later.bytes_written == totals.bytes_written && later.cpu_micros - totals.cpu_micros < 1000;
+            if is_quiet && busy_threads() <= 1 {
                 return totals;
             }
         }
@@ -75,4 +77,12 @@ impl Probe {
             peak_memory: 0,
         }
     }
+}
+
+/// The threads that are runnable or wait for the device, including this one. A zero-fill that waits
+/// for a slow sync neither writes nor uses the CPU.
+fn busy_threads() -> usize {
+    let threads = std::fs::read_dir("/proc/self/task").unwrap();
+    let states = threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+    states.filter(|stat| stat.contains(") R ") || stat.contains(") D ")).count()
 }

@@ -158,7 +158,8 @@ impl<'a> Run<'a> {
     pub(crate) fn open_copy(&self) -> Log {
         let log = self.open(&self.copy());
         match self.kind.layer {
-            Layer::Plain => log.write(0..1, 1, Interface::Blocking),
+            // A plain log waits for 64 KiB before it preallocates.
+            Layer::Plain => log.write(0..400, BATCH, Interface::Blocking),
             _ => log.create(SPARE_GROUP..SPARE_GROUP + 1),
         }
         log

@@ -18,8 +18,8 @@ use crate::run::{ALL, Case, GROUPED, MANY, Run, case, copy_durably};
 pub(crate) const PREALLOCATES: &str = "a growing log zero-fills its next segment, or reads it into the page \
     cache, so that no commit waits for that; `--bench filling` shows the gain. That explains bytes and syncs";
 
-const BEGINS_SEGMENT: &str =
-    "each run begins a segment, and preallocates the next: see the header of `wal::recovery`";
+const BEGINS_SEGMENT: &str = "each run begins a segment, and the next open searches all of it for durability evidence, and reads the \
+    header and footer of each earlier one: see the header of `wal::recovery`";
 
 pub(crate) const CASES: &[Case] = &[
     case("commit batches", ALL, |run| commit_batches(run, run.kind.options(), Blocking))
