@@ -33,12 +33,12 @@ fn until_ready(dir: &Path, expected: &[u64]) {
 #[test]
 fn small_log_uses_little_space() {
     let dir = tempfile::tempdir().unwrap();
-    // Each open begins a new segment, and all but the first also preallocate the next one.
+    // Each open begins a new segment, and no run appends enough to preallocate the next one.
     for run in 0..3 {
         let wal = Wal::open(dir.path()).unwrap();
         wal.append(b"a record").unwrap();
-        until_ready(dir.path(), &vec![1; if run == 0 { 1 } else { run + 2 }]);
-        assert!(wal.stats().disk_bytes < (run as u64 + 4) * MIB, "{:?}", wal.stats());
+        until_ready(dir.path(), &vec![1; run + 1]);
+        assert!(wal.stats().disk_bytes < (run as u64 + 3) * MIB, "{:?}", wal.stats());
         wal.close().unwrap();
     }
 }
