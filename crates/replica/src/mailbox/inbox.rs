@@ -65,8 +65,16 @@ impl<T> InboxSender<T> {
 
 /// The events that a connection has collected for each driver.
 pub(crate) struct Batches<T> {
-    by_driver: Vec<(InboxSender<T>, Vec<T>)>,
+    by_driver: Vec<Collected<T>>,
     count: usize,
+}
+
+struct Collected<T> {
+    driver: InboxSender<T>,
+    /// Has no capacity between two reads, so that an idle connection keeps no memory.
+    events: Vec<T>,
+    /// The size of the last batch. The next read is likely to bring as many events.
+    last_count: usize,
 }
 
 impl<T> Default for Batches<T> {
@@ -78,9 +86,16 @@ impl<T> Default for Batches<T> {
 impl<T> Batches<T> {
     pub(super) fn push(&mut self, driver: &InboxSender<T>, event: T) {
         self.count += 1;
-        match self.by_driver.iter_mut().find(|(known, _)| known.batches.same_channel(&driver.batches)) {
-            Some((_, events)) => events.push(event),
-            None => self.by_driver.push((driver.clone(), vec![event])),
+        match self.by_driver.iter_mut().find(|known| known.driver.batches.same_channel(&driver.batches)) {
+            Some(Collected { events, last_count, .. }) => {
+                if events.is_empty() {
+                    events.reserve_exact(*last_count);
+                }
+                events.push(event);
+            }
+            None => {
+                self.by_driver.push(Collected { driver: driver.clone(), events: vec![event], last_count: 0 })
+            }
         }
     }
 
@@ -91,11 +106,10 @@ impl<T> Batches<T> {
     /// Hands the events over. Waits if a driver is behind, which slows the peer down.
     pub(crate) async fn flush(&mut self) {
         self.count = 0;
-        for (driver, events) in &mut self.by_driver {
+        for Collected { driver, events, last_count } in &mut self.by_driver {
             if !events.is_empty() {
-                // The next read is likely to bring as many.
-                let next = Vec::with_capacity(events.len());
-                driver.send(std::mem::replace(events, next)).await;
+                *last_count = events.len();
+                driver.send(std::mem::take(events)).await;
             }
         }
     }

@@ -23,7 +23,7 @@ use crate::util::hooks::{self, Moment};
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::wire::registration::Registration;
-use crate::wire::stamp::{FrameSender, Stamp};
+use crate::wire::stamp::{Addressee, FrameSender, ReplicaId, Stamp};
 
 pub(crate) struct Outbox {
     network: Arc<Network>,
@@ -37,9 +37,9 @@ pub(crate) struct Outbox {
 /// it, and a host with many groups finds none of it in the CPU cache.
 struct PeerLink {
     peer: u64,
-    stamp: Stamp,
-    /// The stamp of the peer's frames, if the registry names both replicas.
-    expected: Option<Stamp>,
+    addressee: Addressee,
+    /// The peer's replica, if the registry names both it and this one.
+    registered: Option<ReplicaId>,
     notice: Option<Notice>,
     /// The index of the follower's last forwarded command, until it is told that this is committed.
     awaited: Option<u64>,
@@ -98,8 +98,8 @@ impl Outbox {
                 self.links.reserve_exact(1);
                 self.links.push(PeerLink {
                     peer,
-                    stamp: self.stamps.for_member(peer),
-                    expected: self.stamps.expected_from(peer),
+                    addressee: self.stamps.for_member(peer).to,
+                    registered: self.stamps.registered_peer(peer),
                     notice: None,
                     awaited: None,
                     has_acknowledged: false,
@@ -121,20 +121,21 @@ impl Outbox {
         // A held notice was made for the replica that was registered then.
         self.send_notices();
         for link in &mut self.links {
-            link.stamp = stamps.for_member(link.peer);
-            link.expected = stamps.expected_from(link.peer);
+            link.addressee = stamps.for_member(link.peer).to;
+            link.registered = stamps.registered_peer(link.peer);
         }
         self.stamps = stamps;
     }
 
     /// Whether a frame is from a peer's registered replica to this one, which is registered too.
     pub(crate) fn is_between_registered(&self, sender: FrameSender) -> bool {
-        self.link(sender.member).is_some_and(|link| link.expected == Some(sender.stamp))
+        let registered = self.link(sender.member).and_then(|link| link.registered);
+        registered.is_some_and(|replica| sender.stamp == self.stamps.expected_from(replica))
     }
 
     pub(crate) fn stamp_for(&self, member: u64) -> Stamp {
         match self.link(member) {
-            Some(link) => link.stamp,
+            Some(link) => Stamp { to: link.addressee, ..self.stamps.unaddressed() },
             None => self.stamps.for_member(member),
         }
     }
@@ -239,8 +240,9 @@ impl Outbox {
         for link in &mut self.links {
             if let Some(notice) = link.notice.take() {
                 let body = Body::Raft(notice.to_message(link.peer));
+                let stamp = Stamp { to: link.addressee, ..self.stamps.unaddressed() };
                 // If the notice is dropped, the next heartbeat carries the commit index.
-                self.network.queue(link.peer, &Frame { group: self.group, stamp: link.stamp, body });
+                self.network.queue(link.peer, &Frame { group: self.group, stamp, body });
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The stamps of a replica's outgoing frames.
 
 use crate::identity::credentials::{Credentials, Electorate};
-use crate::wire::stamp::{Addressee, FrameSender, Stamp};
+use crate::wire::stamp::{Addressee, FrameSender, ReplicaId, Stamp};
 
 /// All that a replica needs to stamp its frames, as of its last `Action::Publish`.
 #[derive(Clone, Debug)]
@@ -24,16 +24,18 @@ impl Stamps {
         Stamp { to: self.credentials.addressee(member), ..self.unaddressed }
     }
 
-    /// The stamp of a member's frames to this replica, if the registry names both.
-    pub(crate) fn expected_from(&self, member: u64) -> Option<Stamp> {
-        if self.credentials.electorate() != Electorate::Registered {
+    /// A member's replica, if the group has a cluster id and its registry names both that replica
+    /// and this one.
+    pub(crate) fn registered_peer(&self, member: u64) -> Option<ReplicaId> {
+        if self.credentials.electorate() != Electorate::Registered || self.unaddressed.cluster_id.is_none() {
             return None;
         }
-        Some(Stamp {
-            cluster_id: Some(self.unaddressed.cluster_id?),
-            sender: Some(self.credentials.registered(member)?),
-            to: Addressee::Replica(self.credentials.id),
-        })
+        self.credentials.registered(member)
+    }
+
+    /// The stamp of the frames from a [registered peer](Stamps::registered_peer) to this replica.
+    pub(crate) fn expected_from(&self, peer: ReplicaId) -> Stamp {
+        Stamp { sender: Some(peer), to: Addressee::Replica(self.credentials.id), ..self.unaddressed }
     }
 
     /// The stamp of an answer to the replica that has sent a frame, even if it is not registered.
