@@ -147,8 +147,6 @@ impl Node {
     /// space, a Ready that needs a write stays in raft, and `waker` is woken when space is
     /// available.
     ///
-    /// # Slow reads of old entries
-    ///
     /// So that one slow read cannot delay the ticks of all groups, a node reads the entries that a
     /// lagging member needs from sealed segments on a background thread. Without a waker they are
     /// sent at the next `drive`. These reads use at most 32 times `NodeConfig::max_message_size` of

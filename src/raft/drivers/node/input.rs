@@ -208,8 +208,6 @@ impl Node {
     /// An empty change leaves a joint configuration. It is refused outside one, and any other
     /// change is refused inside one.
     ///
-    /// # Example
-    ///
     /// ```
     /// use std::time::Duration;
     /// use seawall::raft::raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
@@ -263,10 +261,6 @@ impl Node {
     /// now. It is returned in [`Output::reads`](super::Output::reads); without an answer within
     /// `timeout`, the request is in [`Output::failed_reads`](super::Output::failed_reads) after the
     /// next [`Node::tick`].
-    ///
-    /// # Example
-    ///
-    /// A node that answers a command and a read.
     ///
     /// ```
     /// use std::collections::HashMap;
