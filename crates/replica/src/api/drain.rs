@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::api::group_handle::GroupHandle;
 use crate::api::running_host::RunningHost;
 use crate::context::telemetry::event;
 use crate::error::Error;
+use crate::leader::placement::TRANSFER_TICKS;
 use crate::util::deadline::after;
 
 /// The groups that are asked to hand over in one tick. Quiescent ones would find out only slowly.
@@ -27,7 +28,16 @@ fn must_hand_over(handle: &GroupHandle) -> bool {
     handle.view().is_ok_and(|view| view.leader == Some(handle.context().id) && view.voters.len() > 1)
 }
 
+/// A peer may begin a transfer to this host until the next tick's report reaches it. So the groups
+/// are examined again when such a transfer has ended.
 pub(crate) async fn await_handovers(host: &RunningHost) -> Result<(), Error> {
+    let transfers_ended = after(host.context().settings.ticks(TRANSFER_TICKS));
+    hand_over_led_groups(host).await?;
+    sleep_until(transfers_ended).await;
+    hand_over_led_groups(host).await
+}
+
+async fn hand_over_led_groups(host: &RunningHost) -> Result<(), Error> {
     let context = host.context();
     let mut led: VecDeque<_> = host.replicas().into_values().flatten().filter(must_hand_over).collect();
     let mut deadline = after(context.settings.timeout);

@@ -245,7 +245,8 @@ impl Host {
 
     /// Hands over every group that this host leads, for maintenance. Until [`Host::resume`], even
     /// after a restart, the host leads a group only while no other voter can. Its replicas still
-    /// vote and serve. Returns when it leads only groups that have no other voter.
+    /// vote and serve. Returns when it leads only groups that have no other voter, and no transfer
+    /// to it can be under way, which takes 15 ticks.
     ///
     /// # Errors
     /// [`Error::Undecided`] if no group was handed over within the

@@ -5,7 +5,7 @@ mod controller;
 pub(crate) mod forwarded_commands;
 mod lag_watch;
 pub(crate) mod led_group;
-mod placement;
+pub(crate) mod placement;
 
 use std::collections::VecDeque;
 use std::time::SystemTime;

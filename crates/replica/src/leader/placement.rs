@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// A transfer has failed if the member still leads after this many ticks. Raft abandons it earlier.
-const TRANSFER_TICKS: u64 = 15;
+pub(crate) const TRANSFER_TICKS: u64 = 15;
 
 /// A failed transfer has stopped the group's commands for a while, so an optional one is not
 /// repeated for this many ticks.

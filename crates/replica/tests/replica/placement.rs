@@ -184,6 +184,24 @@ async fn a_drain_tries_another_voter_after_a_transfer_has_failed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drain_waits_for_a_transfer_to_the_host_that_is_under_way() {
+    let hosts = Hosts::new(1, HostOptions::new).await;
+    hosts.replica(1, 1).transfer_leader(1).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    hosts.mesh.set_latency(&address(2), Duration::from_millis(100));
+    let replica = hosts.replica(1, 1).clone();
+    let transfer = tokio::spawn(async move { replica.transfer_leader(2).await });
+    sleep(Duration::from_millis(10)).await;
+
+    hosts.host(2).drain().await.unwrap();
+    transfer.abort();
+    for _ in 0..100 {
+        assert_eq!(hosts.leaders()[1], 0);
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_drained_host_leads_nothing_while_another_can() {
     let mut hosts = Hosts::new(12, HostOptions::new).await;
     hosts.replica(1, 1).transfer_leader(1).await.unwrap();
