@@ -596,7 +596,10 @@ impl Member {
             None => Err(Rejection::Busy),
         };
         let refusal = match appended {
-            Ok(()) => return self.outbox.set_awaited(from, self.node.last_index()),
+            Ok(()) => {
+                self.outbox.restore_links(self.peers.ids());
+                return self.outbox.set_awaited(from, self.node.last_index());
+            }
             Err(Rejection::Busy) => None,
             Err(Rejection::Final(why)) => Some(why),
         };

@@ -29,7 +29,7 @@ pub(crate) struct Outbox {
     network: Arc<Network>,
     group: u64,
     stamps: Stamps,
-    /// One for each peer.
+    /// One for each peer, or none while the group is quiescent.
     links: Vec<PeerLink>,
 }
 
@@ -106,6 +106,22 @@ impl Outbox {
                     unanswered: None,
                 });
             }
+        }
+    }
+
+    /// Frees the links of a quiescent group, unless one has something to remember.
+    pub(crate) fn free_links(&mut self) {
+        let is_idle =
+            |link: &PeerLink| link.notice.is_none() && link.awaited.is_none() && link.unanswered.is_none();
+        if self.links.iter().all(is_idle) {
+            self.links = Vec::new();
+        }
+    }
+
+    /// Undoes [`Outbox::free_links`].
+    pub(crate) fn restore_links(&mut self, peers: &[u64]) {
+        if self.links.is_empty() {
+            self.set_peers(peers);
         }
     }
 

@@ -260,6 +260,7 @@ impl Member {
                 .own()
                 .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests())
             && !self.identity.has_announcements();
+        self.outbox.restore_links(self.peers.ids());
         for mut message in messages.drain(..) {
             self.leave_out_recovery(&mut message);
             self.leave_out_unsynced(&mut message);
@@ -350,6 +351,7 @@ impl Member {
         self.node.shrink_to_fit();
         self.mailbox.shrink_to_fit();
         self.queue.shrink_to_fit();
+        self.outbox.free_links();
         self.identity_host.actions.shrink_to_fit();
         if let Some(leader) = self.leadership.own_mut() {
             leader.shrink_to_fit();
