@@ -381,13 +381,14 @@ impl HostOptions {
         let loading = log.clone();
         let context = tokio::task::spawn_blocking(move || load_context(&loading, id, settings, metrics));
         let context = context.await.map_err(Error::invalid)??;
+        // A host with a full disk must still start, so that it can compact. The status shows the
+        // error.
+        context.sync_identity().await.ok();
+        // Nothing below may wait: if the call were dropped there, no host would end its tasks.
         if let rate @ 1.. = context.settings.scrub_rate {
             log.scrub_in_background(rate, context.settings.scrub_interval).map_err(Error::invalid)?;
             context.tasks.spawn(Arc::clone(&context).scrub_files());
         }
-        // A host with a full disk must still start, so that it can compact. The status shows the
-        // error.
-        context.sync_identity().await.ok();
         let network = network::start(&context, log.clone(), link, addresses);
         #[cfg(feature = "tls")]
         if let Some(tls) = network.tls() {

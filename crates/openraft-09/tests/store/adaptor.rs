@@ -14,6 +14,7 @@ use openraft::{
     BasicNode, Entry, LogId, OptionalSend, RaftLogReader, SnapshotMeta, StorageError, StoredMembership, Vote,
 };
 use seawall_openraft::{Adaptor, GroupReader, GroupStore, Log, LogOptions};
+use seawall_test_support::task::abandon;
 
 use crate::support::version::id;
 use crate::support::{Machine, Nodes};
@@ -132,6 +133,18 @@ fn adapted_raft_storage_passes_the_suite() {
         AtomicU64::new(1),
     ))
     .unwrap();
+}
+
+#[tokio::test]
+async fn a_call_that_is_dropped_while_the_storage_is_locked_leaves_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await.unwrap();
+    let ((), mut store, machine) = Builder(log, AtomicU64::new(1)).build().await.unwrap();
+    let locked = machine.storage_mut().await;
+    assert!(!abandon(store.save_vote(&Vote::new(2, 1))).is_referenced());
+    assert!(!abandon(store.storage()).is_referenced());
+    drop(locked);
+    assert_eq!(store.read_vote().await.unwrap(), None);
 }
 
 /// A snapshot replaced the log, and the power failed before the old entries were removed.

@@ -1,16 +1,23 @@
 //! A call that is dropped while it waits leaves neither its task nor memory behind, and the same
 //! call works afterwards. The calls wait because their host is cut off from its peers.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use seawall::io::sim::SimDisk;
 use seawall::streams::Keep;
+use seawall_replica::admin::AdminClient;
 use seawall_replica::{BatchId, HostOptions, Partitions, StreamState};
 use seawall_test_support::counting_allocator::allocated_without_buffers;
+use seawall_test_support::raft::conf;
 use seawall_test_support::task::Task;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, GROUP, Journal, Note, address};
+use crate::cluster::{Cluster, GROUP, Journal, Note, address, log_options};
+use crate::mesh::Mesh;
 use crate::run_alone;
 
 const CALLS: usize = 100;
@@ -109,6 +116,8 @@ fn calls_of_a_stream() {
         leaks.check("trim", || stream.trim(Keep::all().about(0))).await;
         leaks.check("trim_before", || stream.trim_before(1)).await;
         assert_eq!(leaks.0, [""; 0]);
+        abandon("read", stream.read(0, 100)).await;
+        assert_eq!(stream.read(0, 100).await.unwrap().len(), 1);
 
         cluster.mesh.heal();
         let stream = stream.within(Duration::from_secs(60));
@@ -116,15 +125,78 @@ fn calls_of_a_stream() {
     });
 }
 
-/// These calls wait only for the host's own tasks, so each is dropped after its first poll.
+/// Drops a call after its first poll. That suits the calls that wait only for the host's own tasks.
+async fn abandon(what: &str, call: impl Future) {
+    let task = Task::new();
+    task.poll(&mut Box::pin(call));
+    sleep(Duration::from_secs(6)).await;
+    assert!(!task.is_referenced(), "{what} keeps its task");
+}
+
+#[test]
+fn a_start_that_is_dropped_at_any_point_can_be_repeated() {
+    run_alone(async {
+        for is_restart in [false, true] {
+            let mut polls = 1;
+            while drop_start_after(polls, is_restart).await {
+                polls += 1;
+            }
+            assert!(polls > 1, "the start does not wait");
+        }
+    });
+}
+
+/// Returns false if the start has completed within that many polls.
+async fn drop_start_after(polls: usize, is_restart: bool) -> bool {
+    let (mesh, disk) = (Mesh::default(), SimDisk::new());
+    let start = || {
+        let options = HostOptions::new().transport(mesh.listen(&address(1)));
+        options.start_on(Arc::new(disk.clone()), log_options(Some(1)), [(1, address(1))])
+    };
+    if is_restart {
+        // A group that the host does not know yet makes the start write its identity file.
+        let log = log_options(Some(1)).open_on(Arc::new(disk.clone())).unwrap();
+        drop(log.create_group(GROUP, conf(&[1])).unwrap());
+        log.close().unwrap();
+    }
+    let task = Task::new();
+    let mut starting = Box::pin(start());
+    for _ in 0..polls {
+        if task.poll(&mut starting) {
+            return false;
+        }
+        // The paused clock advances only once the blocking work is done.
+        sleep(Duration::from_millis(1)).await;
+    }
+    drop(starting);
+    sleep(Duration::from_secs(6)).await;
+    assert!(!task.is_referenced(), "the start keeps its task after {polls} polls");
+    assert_eq!(Handle::current().metrics().num_alive_tasks(), 0, "after {polls} polls");
+    start().await.unwrap().shutdown().await;
+    true
+}
+
+#[test]
+fn an_admin_call_closes_its_connection() {
+    run_alone(async {
+        tokio::time::resume();
+        let silent_host = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = AdminClient::new(&silent_host.local_addr().unwrap().to_string());
+        let task = Task::new();
+        let mut call = Box::pin(client.overview());
+        task.poll_pending(&mut call);
+        let (mut connection, _) = silent_host.accept().await.unwrap();
+        task.poll(&mut call);
+        drop(call);
+        assert_eq!(connection.read(&mut [0]).await.unwrap(), 0);
+        tokio::time::pause();
+        sleep(Duration::from_secs(1)).await;
+        assert!(!task.is_referenced());
+    });
+}
+
 #[test]
 fn local_calls_can_be_repeated() {
-    async fn abandon(what: &str, call: impl Future) {
-        let task = Task::new();
-        task.poll(&mut Box::pin(call));
-        sleep(Duration::from_secs(6)).await;
-        assert!(!task.is_referenced(), "{what} keeps its task");
-    }
     run_alone(async {
         let cluster = Cluster::of_three(1).await;
         cluster.elect_first().await;
@@ -144,6 +216,10 @@ fn local_calls_can_be_repeated() {
         host.stop_group(GROUP).await;
         host.open(GROUP, Journal::default()).await.unwrap();
         host.delete_group(GROUP).await.unwrap();
+        let partitions = Partitions::start(host, 100.., |_| Journal::default()).await.unwrap();
+        abandon("delete", partitions.delete(100)).await;
+        partitions.delete(100).await.unwrap();
+        drop(partitions);
         abandon("shutdown", host.clone().shutdown()).await;
         host.clone().shutdown().await;
         assert!(host.log().is_none());
