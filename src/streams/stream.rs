@@ -350,6 +350,10 @@ impl Stream {
 fn index_of(contents: &GroupContents, offset: u64) -> u64 {
     let mut lo = contents.first_index();
     let mut hi = contents.end_index();
+    // A consumer that has caught up asks this at every poll.
+    if contents.offset_of(hi) <= offset {
+        return hi;
+    }
     while lo < hi {
         let index = lo + (hi - lo) / 2;
         if contents.offset_of(index + 1) > offset {
