@@ -162,9 +162,9 @@ pub(crate) fn check_block(
         return Err(BlockCorruption { at: bytes.len() as u64, reason: CorruptionReason::ShortFile });
     }
     let decompressed;
-    let bytes = if compressed_pieces(bytes, header, identity).is_some() {
+    let bytes = if let Some(pieces) = compressed_pieces(bytes, header, identity) {
         // Record checksums cover the uncompressed records.
-        decompressed = decompress_block(bytes.to_vec(), header, identity)?;
+        decompressed = decompress_pieces(bytes, &pieces?, identity)?;
         &decompressed
     } else {
         bytes
@@ -217,12 +217,20 @@ pub(crate) fn decompress_block(
     identity: &Identity,
 ) -> std::result::Result<Vec<u8>, BlockCorruption> {
     let Some(pieces) = compressed_pieces(&bytes, header, identity) else { return Ok(bytes) };
+    decompress_pieces(&bytes, &pieces?, identity)
+}
+
+fn decompress_pieces(
+    bytes: &[u8],
+    pieces: &[Piece],
+    identity: &Identity,
+) -> std::result::Result<Vec<u8>, BlockCorruption> {
     let mut block = Vec::with_capacity(bytes.len());
     block.extend_from_slice(bytes.split_at(BLOCK_HEADER).0);
-    for piece in pieces? {
-        let records = piece.decompress(stored_in(&bytes, &piece)?, identity);
+    for piece in pieces {
+        let records = piece.decompress(stored_in(bytes, piece)?, identity);
         let at = block.len();
-        block.extend_from_slice(&records.ok_or(damage_of(&piece))?);
+        block.extend_from_slice(&records.ok_or(damage_of(piece))?);
         compressed::add_checksums(block.split_at_mut(at).1);
     }
     block.resize(bytes.len(), 0);
