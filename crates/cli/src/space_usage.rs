@@ -240,10 +240,8 @@ pub(crate) fn are_replicas(kind: Kind, log: &LogView) -> bool {
     // Assume replicas if that cannot be ruled out: this build has no Raft layer, or cannot read the
     // groups.
     let has_raft_layer = cfg!(any(feature = "raft-protobuf", feature = "raft-prost"));
-    kind == Kind::Raft
-        || !has_raft_layer
-        || !can_read_groups(log)
-        || GroupView::salvage(log).map_or(true, |(view, _)| are_openraft(&view))
+    let may_vote = |groups: ReadableGroups| groups.missing.is_some() || are_openraft(&groups.view);
+    kind == Kind::Raft || !has_raft_layer || GroupView::readable(log).map_or(true, may_vote)
 }
 
 /// Reconstructs the log's groups, if it has any, skipping corrupt records. Also returns their
