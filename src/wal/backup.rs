@@ -412,7 +412,7 @@ impl Capture {
     fn verify(&self, segment: &Arc<Segment>) -> Result<u64> {
         // Verifying does not need decoding; records are copied as stored.
         let reader = SegmentReader::new(Arc::clone(segment), self.end_in(segment), Decoder::new());
-        let reader = reader.for_one_pass()?;
+        let reader = reader.for_one_pass();
         let covered = self.superblock.covered();
         match reader.verify_from(segment.first_lsn()) {
             Err(Error::Corruption(_)) if covered > segment.first_lsn() => reader.verify_from(covered),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use seawall::groups::GroupOptions;
+use seawall::groups::{EntryKind, GroupOptions};
 use seawall::io::sim::{Rng, SimDisk};
 use seawall::io::{Disk, File};
 use seawall::{Compression, LogView, Lsn, Options};
@@ -191,4 +191,30 @@ fn the_runs_of_a_tool_that_checkpoints_or_purges_leave_no_files() {
         let files: Vec<usize> = (0..60).map(files_after).collect();
         assert!(files.iter().all(|count| *count <= 12), "{files:?}");
     }
+}
+
+#[test]
+fn a_log_without_mappings_reads_ahead_when_it_passes_over_a_segment() {
+    const ENTRIES: u64 = 20_000;
+    let _alone = ALONE.lock();
+    let dir = tempfile::tempdir().unwrap();
+    let meter = Meter::default();
+    let options = || GroupOptions::new().wal(Options::new().threads(false).mmap(false));
+    let log = options().open_on(meter.disk(dir.path())).unwrap();
+    log.create_group(1, None).unwrap();
+    let mut batch = log.batch();
+    for index in 0..ENTRIES {
+        batch.append(1, index).unwrap().push(0, EntryKind::ZERO, &[&[7; 20]]).unwrap();
+    }
+    log.commit(batch).unwrap();
+    log.close().unwrap();
+    drop(log);
+
+    // The open replays the newest segment, and the first write makes it get its footer.
+    let cost = meter.cost_of(|| {
+        let log = options().open_on(meter.disk(dir.path())).unwrap();
+        log.create_group(2, None).unwrap();
+        log.close().unwrap();
+    });
+    assert!(cost.calls < ENTRIES / 20, "{cost:?}");
 }

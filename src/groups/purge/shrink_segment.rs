@@ -198,7 +198,7 @@ struct InPlace {
 fn records_in_place(reader: &SegmentReader, live: &Live) -> Result<Option<InPlace>> {
     let mut kept = Vec::new();
     let mut last_by_group_and_kind = HashMap::new();
-    for head in yielding(reader.clone().for_one_pass()?.heads()) {
+    for head in yielding(reader.for_one_pass().heads()) {
         let head = head?;
         let Some((label, kind)) = head.label.and_then(|label| Some((label, Kind::of(label)?))) else {
             return Ok(None);

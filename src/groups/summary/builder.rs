@@ -140,6 +140,7 @@ pub(in crate::groups) fn summarize_piece(segment: &SegmentReader, blocks: &Range
 }
 
 fn read_records(segment: &SegmentReader, blocks: &Range<Lsn>) -> Result<Builders> {
+    let segment = &segment.for_one_pass();
     let mut builders = Builders::default();
     for head in yielding(segment.heads_within(blocks)) {
         add(&mut builders, segment, &head?, States::Decoded)?;

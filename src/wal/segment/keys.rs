@@ -76,8 +76,9 @@ impl SegmentReader {
             usage.stale.push(self.path().to_owned());
         }
         let mut failure = None;
-        for head in self.salvage() {
-            failure = failure.or(head.and_then(|head| self.add_record(&head, usage)).err());
+        let reader = self.for_one_pass();
+        for head in reader.salvage() {
+            failure = failure.or(head.and_then(|head| reader.add_record(&head, usage)).err());
         }
         failure.map_or(Ok(()), Err)
     }
@@ -120,10 +121,11 @@ impl SegmentReader {
     /// The needs of the records that can be read. Reads and scrubs report the others.
     fn needs_of_records(&self) -> Needs {
         let mut needs = Needs::default();
-        for head in self.salvage().flatten() {
+        let reader = self.for_one_pass();
+        for head in reader.salvage().flatten() {
             match head.codec {
                 Some(CODEC) => {
-                    let Ok(Some(envelope)) = self.envelope_of(&head) else { continue };
+                    let Ok(Some(envelope)) = reader.envelope_of(&head) else { continue };
                     needs.keys.insert(envelope.key);
                     needs.codecs.extend(envelope.codec);
                 }

@@ -1,5 +1,5 @@
-//! Buffers the reads of a view, which maps nothing and would otherwise make several system calls
-//! for each record.
+//! Buffers the reads of a view, and of a pass over a segment without a mapping. They would
+//! otherwise make several system calls for each record.
 //!
 //! Each thread keeps one window of one segment, so the memory does not grow with the log. The
 //! window doubles while the reads are nearly sequential, and becomes small again after a jump.

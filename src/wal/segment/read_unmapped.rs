@@ -7,7 +7,6 @@ use super::{Blocks, Segment, SegmentReader, load_footer};
 use crate::error::{Corruption, CorruptionReason, Error, Result};
 use crate::format::PAGE;
 use crate::format::segment::{Generation, SegmentHeader};
-use crate::io::uncached::{Pace, Uncached};
 use crate::io::{File, read_full_at};
 use crate::wal::options::ReadMode;
 
@@ -17,16 +16,17 @@ impl SegmentReader {
         self.through(Arc::clone(&self.segment.file) as _)
     }
 
-    /// A reader for one pass over the whole segment. If a sealed segment's mapping was evicted, it
-    /// reads ahead, instead of making several system calls for each record.
-    pub(crate) fn for_one_pass(self) -> Result<SegmentReader> {
-        if !(self.is_sealed() && self.segment.awaits_mapping()) {
-            return Ok(self);
+    /// A reader for one pass over the whole segment. If a sealed segment has no mapping, it reads
+    /// ahead, instead of making several system calls for each record.
+    pub(crate) fn for_one_pass(&self) -> SegmentReader {
+        let segment = &*self.segment;
+        if !self.is_sealed() || segment.mapping().is_some() || segment.reads_ahead.load(Ordering::Relaxed) {
+            return self.clone();
         }
-        // A cached file has no descriptor to set `O_DIRECT` on, so this reads the page cache.
-        let unpaced: Pace = Arc::new(|_| Ok(()));
-        let file = Uncached::open(Arc::clone(&self.segment.file) as _, &unpaced);
-        self.through(file.map_err(Error::at("stat", &self.segment.path))?)
+        // If the file is unusable, the pass itself reports that.
+        let Ok(reader) = self.unmapped() else { return self.clone() };
+        reader.enable_read_ahead();
+        reader
     }
 
     /// A reader of the same segment that reads `file`, another handle on the segment's file.
