@@ -31,7 +31,9 @@ fn must_hand_over(handle: &GroupHandle) -> bool {
 /// A peer may begin a transfer to this host until the next tick's report reaches it. So the groups
 /// are examined again when such a transfer has ended.
 pub(crate) async fn await_handovers(host: &RunningHost) -> Result<(), Error> {
-    let transfers_ended = after(host.context().settings.ticks(TRANSFER_TICKS));
+    let context = host.context();
+    let ticks_left = TRANSFER_TICKS.saturating_sub(context.balancer.ticks_drained());
+    let transfers_ended = after(context.settings.ticks(ticks_left));
     hand_over_led_groups(host).await?;
     sleep_until(transfers_ended).await;
     hand_over_led_groups(host).await

@@ -42,6 +42,7 @@ pub(crate) struct Balancer {
 struct State {
     now: u64,
     ready_at: u64,
+    drained_at: u64,
     reported: Option<HostReport>,
     /// As of the start of the round, less the leaderships that were given away since.
     surplus: i64,
@@ -112,8 +113,14 @@ impl State {
 
 impl Balancer {
     pub(crate) fn new(is_drained: bool) -> Balancer {
-        let state =
-            State { now: 0, ready_at: SETTLING_TICKS, reported: None, surplus: 0, peers: BTreeMap::new() };
+        let state = State {
+            now: 0,
+            ready_at: SETTLING_TICKS,
+            drained_at: 0,
+            reported: None,
+            surplus: 0,
+            peers: BTreeMap::new(),
+        };
         Balancer {
             leaders: AtomicI64::new(0),
             share: AtomicI64::new(0),
@@ -136,7 +143,16 @@ impl Balancer {
     }
 
     pub(crate) fn set_drained(&self, is_drained: bool) {
-        self.is_drained.store(is_drained, Ordering::Relaxed);
+        let mut state = self.state.lock();
+        if !self.is_drained.swap(is_drained, Ordering::Relaxed) {
+            state.drained_at = state.now;
+        }
+    }
+
+    /// The ticks since the present drain has begun, or since the host has started drained.
+    pub(crate) fn ticks_drained(&self) -> u64 {
+        let state = self.state.lock();
+        state.now - state.drained_at
     }
 
     /// Asks the peers to offer this host no leadership for a while.

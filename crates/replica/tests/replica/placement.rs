@@ -199,6 +199,9 @@ async fn a_drain_waits_for_a_transfer_to_the_host_that_is_under_way() {
         assert_eq!(hosts.leaders()[1], 0);
         sleep(Duration::from_millis(20)).await;
     }
+    let repeated = Instant::now();
+    hosts.host(2).drain().await.unwrap();
+    assert!(repeated.elapsed() < Duration::from_millis(100));
 }
 
 #[tokio::test(start_paused = true)]
