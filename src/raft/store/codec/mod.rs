@@ -19,6 +19,7 @@
 
 pub(crate) mod conf_change;
 pub(crate) mod conf_state;
+pub(crate) mod declaration;
 pub(crate) mod entry;
 pub(crate) mod forced_recovery;
 pub(crate) mod state_fields;

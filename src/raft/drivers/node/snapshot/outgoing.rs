@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::raft::eraftpb::Message;
 
-use crate::raft::drivers::ready_loop::snapshots::declaration::{self, Declared};
+use crate::raft::store::codec::declaration::{self, Declared};
 use crate::raft::store::scrub_and_replace::shows_corrupt_snapshot;
 use crate::raft::{Error, SnapshotData};
 

@@ -9,7 +9,7 @@ use std::task::{Poll, Waker};
 use ::raft::eraftpb::{Message, MessageType, Snapshot};
 use ::raft::{Raft, StateRole};
 
-use super::declaration::{self, Declared};
+use crate::raft::store::codec::declaration::{self, Declared};
 use crate::raft::store::snapshot_thread::{Job, Outcome, PendingFile};
 use crate::raft::store::storage::last;
 use crate::raft::{Error, GroupStorage, ReceivedSnapshot, Result, SafeStorage, SnapshotPolicy};

@@ -1,6 +1,5 @@
 //! A leader's snapshots, on their way out and on their way in.
 
-pub(in crate::raft) mod declaration;
 pub(in crate::raft) mod incoming;
 pub(super) mod install;
 pub(in crate::raft) mod outgoing;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ::raft::eraftpb::Message;
 use ::raft::{INVALID_INDEX, Progress, ProgressState, Raft, RawNode, SnapshotStatus, StateRole};
 
-use super::declaration::{self, Declared};
 use super::transfers::{HoldLimits, Lost, Sent, Transfers};
+use crate::raft::store::codec::declaration::{self, Declared};
 use crate::raft::{SafeStorage, SnapshotData, SnapshotPolicy};
 use crate::util::trace::event;
 
