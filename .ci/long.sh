@@ -51,7 +51,7 @@ raft-master() {
         --package seawall-tests --test raft_under_faults --test raft_log -- a_ready_loop a_node ready_loop::
 }
 
-# The storage suite with the oldest versions of openraft that the stores' manifests accept.
+# The storage suite with the oldest version of openraft 0.9 that its store's manifest accepts.
 long+=(oldest-openraft)
 oldest-openraft() {
     cargo test --manifest-path tests/oldest_openraft/Cargo.toml --locked --target-dir "$target/oldest-openraft"

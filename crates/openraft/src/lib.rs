@@ -17,7 +17,7 @@
 //!
 //! | feature | effect |
 //! |---|---|
-//! | `durable-snapshots` | `GroupStore::durable_snapshots`, which stores an in-memory state machine's snapshots in the log. Needs openraft 0.10.0-alpha.37 or newer |
+//! | `durable-snapshots` | `GroupStore::durable_snapshots`, which stores an in-memory state machine's snapshots in the log |
 //! | `single-threaded` | turns on openraft's feature of that name, whose types are not `Send` |
 //!
 //! # The format
