@@ -217,7 +217,7 @@ fn recorded(set_gauges: impl FnOnce()) -> TestRecorder {
 #[test]
 fn one_call_sets_every_gauge_that_an_alert_needs() {
     let _alone = ONE_AT_A_TIME.lock();
-    assert_eq!(gauges_of_alerts().len(), 9);
+    assert_eq!(gauges_of_alerts().len(), 10);
     let unset = |recorder: TestRecorder, suffix: &str| -> Vec<&str> {
         gauges_of_alerts()
             .into_iter()
@@ -234,6 +234,28 @@ fn one_call_sets_every_gauge_that_an_alert_needs() {
             seawall::raft::RaftOptions::new().first_start(true).open_on(Arc::new(SimDisk::new())).unwrap();
         assert_eq!(unset(recorded(|| raft.set_gauges(&[])), ""), [""; 0]);
     }
+}
+
+#[test]
+fn an_alert_covers_a_key_that_is_only_in_memory() {
+    use seawall::encryption::{Encryption, KeyFile};
+
+    const GAUGE: &str = "seawall_keys_only_in_memory";
+    let _alone = ONE_AT_A_TIME.lock();
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("keys");
+    KeyFile::new(&path).create().unwrap();
+    let keys = Encryption::from_key_file(&path).unwrap();
+    let options = Options::new().segment_size(64 << 10).threads(false).encryption(keys.clone());
+    let wal = options.open_on(Arc::new(SimDisk::new())).unwrap();
+    wal.append(b"a secret").unwrap();
+    assert_eq!(recorded(|| wal.set_gauges(&[])).sum(GAUGE), 0);
+
+    std::fs::remove_file(&path).unwrap();
+    KeyFile::new(&path).create().unwrap();
+    keys.reload().unwrap();
+    assert_eq!(recorded(|| wal.set_gauges(&[])).sum(GAUGE), 1);
+    assert!(gauges_of_alerts().contains(GAUGE));
 }
 
 #[test]

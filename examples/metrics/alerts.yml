@@ -45,6 +45,13 @@ groups:
           summary: "The log on {{ $labels.instance }} has had corrupt entries or snapshots for ten minutes"
           description: "No peer has repaired them. `seawall repair DIR` names the groups; see docs/recover/index.md."
 
+      - alert: SeawallKeyOnlyInMemory
+        expr: seawall_keys_only_in_memory > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The key file of the log on {{ $labels.instance }} lacks a key that the log may need"
+          description: "Do not stop the process, which may have the only copy of that key. See docs/operate/encryption.md."
+
       - alert: SeawallCorruptionFound
         expr: seawall_groups_corruptions_total > 0 or seawall_scrub_errors_total > 0
         labels: { severity: warning }

@@ -19,6 +19,10 @@ const SOURCES: &[Source] = &[
     Source { name: "seawall_standby_failed", value: |health, _| health.standby_failed.is_some().into() },
     Source { name: "seawall_corrupt_ranges", value: |health, _| health.unreadable.len() as f64 },
     Source {
+        name: "seawall_keys_only_in_memory",
+        value: |health, _| health.keys_only_in_memory.len() as f64,
+    },
+    Source {
         name: "seawall_oldest_write_seconds",
         value: |health, _| health.oldest_write.unwrap_or_default().as_secs_f64(),
     },

@@ -59,6 +59,7 @@ seawall_full 1 while the log's disk is full.
 seawall_group_live_bytes Bytes that one of the largest groups needs.
 seawall_group_segments Segments that one of the largest groups needs.
 seawall_other_groups_live_bytes Bytes that all but the largest groups need.
+seawall_keys_only_in_memory Encryption keys that the log may need, and that its key file or provider has lost.
 seawall_live_bytes Bytes of the log that its groups need.
 seawall_longest_call_seconds Age of the oldest disk call that has not returned.
 seawall_oldest_write_seconds Age of the oldest write that is not durable.
