@@ -266,8 +266,8 @@ impl HostOptions {
     }
 
     /// Limits the total size of the corrupt logs that [`HostOptions::start_in`] sets aside. The
-    /// default is 64 GiB. With 0 the host rebuilds nothing, and refuses to start instead; choose
-    /// that if the application keeps keys or groups of its own in the log.
+    /// default is 64 GiB. With 0 the host rebuilds nothing, and refuses to start instead. Only
+    /// then does the log accept keys and groups of the application, which no peer could supply.
     pub fn max_set_aside(mut self, bytes: u64) -> Self {
         self.settings.max_set_aside = bytes;
         self
@@ -344,7 +344,11 @@ impl HostOptions {
         // A replica on a new log has a new id, whose vote counts only once it is registered.
         let log = log.create_by_default();
         let opening = tokio::task::spawn_blocking(move || open_log(&disk, log, limit));
-        self.start(opening.await.map_err(Error::invalid)??, addresses).await
+        let log = opening.await.map_err(Error::invalid)??;
+        if limit > 0 {
+            log.set_rebuildable();
+        }
+        self.start(log, addresses).await
     }
 
     /// Starts the host on a log that the application has opened, and may use too, except for the

@@ -11,6 +11,7 @@ use super::codec::conf_state::encode_conf;
 use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, state_fields};
 use super::earlier_group::initial_state;
+use super::keys::RESERVED;
 use super::member_id::stored_member;
 use super::raft_shared::RaftShared;
 use super::snapshot::{Meta, NewFiles};
@@ -94,6 +95,7 @@ impl WriteBatch {
     /// # Errors
     /// [`Error::GroupExists`], also from submitting the batch if another has created it meanwhile.
     pub fn create_group(&mut self, group: u64, members: &ConfState) -> Result<()> {
+        self.shared.check_own_records()?;
         let start = Position::default();
         let fixed = Fixed::starting_after(start, self.shared.providers().policy());
         let fixed = initial_state(fixed, members, self.shared.wal().owner(), self.groups.tombstone(group)?);
@@ -536,6 +538,9 @@ impl WriteBatch {
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::KeyLimit`].
     pub fn put(&mut self, scope: impl Into<KeyScope>, key: &[u8], value: &[u8]) -> Result<()> {
+        if !RESERVED.contains(&key) {
+            self.shared.check_own_records()?;
+        }
         Ok(self.groups.put(scope, key, value)?)
     }
 

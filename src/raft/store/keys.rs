@@ -16,9 +16,16 @@ pub(in crate::raft) const MEMBER_HISTORY: &[u8] = b"\xff\xffseawall/members";
 pub(in crate::raft) const LOSS_CLAIMS: &[u8] = b"\xff\xffseawall/claims";
 
 /// The keys that are hidden from applications.
-const RESERVED: [&[u8]; 3] = [MEMBER_ID, MEMBER_HISTORY, LOSS_CLAIMS];
+pub(super) const RESERVED: [&[u8]; 3] = [MEMBER_ID, MEMBER_HISTORY, LOSS_CLAIMS];
 
 impl RaftLog {
+    /// Refuses the application's own keys and groups from now on, because the host would rebuild a
+    /// corrupt log without them.
+    #[doc(hidden)]
+    pub fn set_rebuildable(&self) {
+        self.shared().set_rebuildable();
+    }
+
     /// The value of a key of a group, or of [`KeyScope::Log`]. It is read from memory, and includes
     /// batches that are submitted but not yet durable.
     /// [`WriteBatch::put`](crate::raft::WriteBatch::put) writes a key.

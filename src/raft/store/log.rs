@@ -96,6 +96,7 @@ impl RaftLog {
         conf_state: ConfState,
         snapshots: SnapshotPolicy,
     ) -> Result<GroupStorage> {
+        self.shared.check_own_records()?;
         let nothing = Position::default();
         self.create(id, nothing, &Fixed::starting_after(nothing, snapshots), &conf_state)
     }
@@ -120,6 +121,7 @@ impl RaftLog {
     /// [`Error::GroupExists`]; [`Error::EmptyConfState`]; [`Error::SnapshotOutOfDate`] for index 0,
     /// for which [`RaftLog::create_group`] exists; [`Error::IndexExhausted`]; [`Error::Log`].
     pub fn create_group_behind(&self, id: u64, metadata: &SnapshotMetadata) -> Result<GroupStorage> {
+        self.shared.check_own_records()?;
         let at = Position { index: metadata.index, term: metadata.term };
         let conf = metadata.get_conf_state();
         validate_batch::check_start_after(id, at, conf)?;
@@ -459,7 +461,9 @@ impl RaftLog {
         if self.shared.log().tombstone(id)?.has_lost_data {
             self.unmark(|group| group == id)?;
         }
-        self.create_group(id, ConfState::default())
+        let nothing = Position::default();
+        let fixed = Fixed::starting_after(nothing, self.shared.providers().policy());
+        self.create(id, nothing, &fixed, &ConfState::default())
     }
 
     /// Accepts a loss of data: see [`GroupLog::unmark`](crate::groups::GroupLog::unmark).

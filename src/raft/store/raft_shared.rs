@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ::raft::eraftpb::ConfState;
 use parking_lot::{Mutex, RwLockReadGuard};
@@ -48,6 +48,8 @@ struct Files {
     postponed_keys: PostponedKeys,
     deferred_member_ids: DeferredMemberIds,
     providers: Providers,
+    /// Whether a host would replace the log by its peers' data after corruption.
+    is_rebuildable: AtomicBool,
 }
 
 /// The snapshot that a new file may replace.
@@ -151,6 +153,7 @@ impl RaftShared {
             postponed_keys: PostponedKeys::default(),
             deferred_member_ids: DeferredMemberIds::default(),
             providers: options.providers(),
+            is_rebuildable: AtomicBool::new(false),
         };
         let snapshot_thread = Arc::new(SnapshotThread::new(log.wal().opener().clone()));
         Ok(RaftShared { fetcher, snapshot_thread, log, files: Arc::new(files) })
@@ -224,6 +227,20 @@ impl RaftShared {
     }
 
     #[inline]
+    pub(super) fn set_rebuildable(&self) {
+        self.files.is_rebuildable.store(true, Ordering::Relaxed);
+    }
+
+    /// Refuses a key or a group of the application if a rebuild would start without it.
+    pub(super) fn check_own_records(&self) -> Result<()> {
+        if !self.files.is_rebuildable.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let what = "after corruption, the host would rebuild this log from its peers, which lack the \
+                    application's own keys and groups; to store any, set `HostOptions::max_set_aside` to 0";
+        Err(Error::Log(crate::Error::InvalidOptions { what: what.to_owned() }))
+    }
+
     pub(super) fn deferred_member_ids(&self) -> &DeferredMemberIds {
         &self.files.deferred_member_ids
     }

@@ -5,16 +5,18 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall::groups::KeyScope;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SECTOR, SimDisk, Trigger};
 use seawall::io::{Access, Disk, write_all_at};
+use seawall::raft::raft::eraftpb::{ConfState, SnapshotMetadata};
 use seawall::raft::repair::DropPlan;
 use seawall::repair::{Choice, Plan, undo};
 use seawall_replica::{Error, HostOptions, Status, TroubleReason};
 use tokio::time::sleep;
 
 use crate::cluster::{
-    Cluster, GROUP, Journal, Note, Server, fill, found, log_options, once, start_syncing, status_says,
-    status_when, status_with,
+    Cluster, GROUP, Journal, Note, Server, address, fill, found, log_options, once, start_syncing,
+    status_says, status_when, status_with,
 };
 
 const COMMANDS: u64 = 25;
@@ -229,6 +231,31 @@ async fn a_log_stays_where_it_is_if_it_is_needed_or_too_large() {
         let refusal = refusal.unwrap_err().to_string();
         assert!(refusal.contains(reason), "{refusal}");
         assert!(data_files(&disk, "") == before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_may_be_rebuilt_refuses_the_applications_own_records() {
+    const OWN: u64 = 500;
+    for (options, may_rebuild) in [(HostOptions::new(), true), (HostOptions::new().max_set_aside(0), false)] {
+        let mut cluster = Cluster::new(1, |_| HostOptions::new());
+        cluster.addresses = vec![(1, address(1))];
+        start(&mut cluster, 1, SimDisk::new(), options).await.unwrap();
+        let log = cluster.servers[&1].host.log().unwrap();
+        let members = ConfState::from((vec![1], vec![]));
+        let mut behind = SnapshotMetadata { index: 5, term: 1, ..Default::default() };
+        behind.set_conf_state(members.clone());
+        let outcomes = [
+            log.batch().put(KeyScope::Log, b"store id", b"17"),
+            log.batch().put(GROUP, b"peer/2", b"10.0.0.2:7000"),
+            log.batch().create_group(OWN, &members),
+            log.create_group(OWN, members).map(drop),
+            log.create_group_behind(OWN + 1, &behind).map(drop),
+        ];
+        for outcome in outcomes {
+            assert_eq!(outcome.is_err(), may_rebuild, "{outcome:?}");
+            assert!(outcome.err().is_none_or(|e| e.to_string().contains("max_set_aside")));
+        }
     }
 }
 
