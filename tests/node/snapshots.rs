@@ -164,6 +164,25 @@ fn aborted_transfer_is_retried() {
 }
 
 #[test]
+fn a_transfer_of_the_wrong_length_is_refused() {
+    let (mut group, index) = left_behind(10);
+    let mut snapshot = snapshot_for_3(&mut group);
+    let mut data = Vec::new();
+    snapshot.read_to_end(&mut data).unwrap();
+    let mut receive = |data: &[u8]| {
+        let mut receiving = group.node(3).receive_snapshot(snapshot.message().clone()).unwrap();
+        receiving.write_all(data).unwrap();
+        let outcome = receiving.finish().map_err(|e| e.kind());
+        group.member(3).settle();
+        (outcome, group.node(3).status().last == index)
+    };
+    for wrong in [&[][..], &data[..data.len() - 1], &data.repeat(2)] {
+        assert_eq!(receive(wrong), (Err(io::ErrorKind::InvalidData), false));
+    }
+    assert_eq!(receive(&data), (Ok(()), true));
+}
+
+#[test]
 fn an_outdated_snapshot_is_answered_with_the_commit_index() {
     let (mut group, index) = left_behind(10);
     let mut sent = snapshot_for_3(&mut group);

@@ -93,9 +93,10 @@ impl SnapshotReceiver {
     /// The error of an earlier failed write; [`Error::Log`] when the file cannot be written.
     pub fn finish(self) -> Result<ReceivedSnapshot> {
         let SnapshotReceiver { writer, group, conf, shared } = self;
+        let len = writer.written();
         let file = shared.finish_snapshot_file(&group, &conf, writer)?;
         let installing = AtomicBool::new(false);
-        Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, installing, group, conf, shared }) })
+        Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, len, installing, group, conf, shared }) })
     }
 }
 
@@ -128,6 +129,8 @@ pub struct ReceivedSnapshot {
 
 struct ReceivedFile {
     file: SnapshotRef,
+    /// The length of the snapshot's data.
+    len: u64,
     /// Set once the group owns the file.
     installing: AtomicBool,
     group: Group,
@@ -160,8 +163,9 @@ impl ReceivedSnapshot {
             &snapshot.data,
         )?;
         let installing = AtomicBool::new(false);
+        let len = snapshot.data.len() as u64;
         let group = storage.as_group().clone();
-        Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, installing, group, conf, shared }) })
+        Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, len, installing, group, conf, shared }) })
     }
 
     /// Opens the received data for reading.
@@ -180,6 +184,10 @@ impl ReceivedSnapshot {
             return Ok(());
         }
         Err(Error::OtherSnapshot { group: mine.group.id(), index: at.index, received: mine.file.at.index })
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.file.len
     }
 
     pub(crate) fn file(&self) -> SnapshotRef {

@@ -38,7 +38,8 @@ impl GroupStorage {
     ///    receives the data by itself, and then steps the message.
     /// 4. Without a `ReadyLoop`, step the message, and store the Ready that restores the snapshot
     ///    with `WriteBatch::ready_received`. If their index, term or members differ, it fails, and
-    ///    the snapshot must be received again.
+    ///    the snapshot must be received again. Only a driver's message has the data's length, so
+    ///    your transport must detect a transfer that ends early.
     pub fn stream_snapshots(&self) {
         if self.shared().is_here() {
             self.shared().providers().stream(self.id());

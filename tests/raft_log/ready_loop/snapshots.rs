@@ -1,6 +1,6 @@
 //! A snapshot that is lost, lacks its data or cannot be installed is noticed.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Message, MessageType};
@@ -103,6 +103,29 @@ fn a_streamed_snapshot_stops_a_receiver_that_steps_it_directly() {
         assert!(matches!(receiver.try_run(), Err(seawall::raft::Error::SnapshotNotReceived { .. })));
         assert_eq!(receiver.ready_loop.applied(), 0);
     }
+}
+
+/// Passes `data` to a new member as the stream of `message`. Returns whether it is installed.
+fn installs(message: &Message, data: &[u8]) -> bool {
+    let mut member = Member::new(2, &ConfState::default());
+    let mut receiver = member.storage().snapshot_receiver(message.get_snapshot().get_metadata()).unwrap();
+    receiver.write_all(data).unwrap();
+    let received = receiver.finish().unwrap();
+    let outcome = member.ready_loop.step_snapshot(&mut member.raw, message.clone(), received);
+    member.run();
+    assert_eq!(member.storage().recovered().snapshot.is_some(), outcome.is_ok(), "{outcome:?}");
+    outcome.is_ok()
+}
+
+#[test]
+fn a_transfer_of_the_wrong_length_is_refused() {
+    let (_leader, message) = sending_leader(b"state");
+    for wrong in ["", "stat", "states"] {
+        assert!(!installs(&message, wrong.as_bytes()), "{wrong:?}");
+    }
+    assert!(installs(&message, b"state"));
+    // An earlier release declares no length.
+    assert!(installs(&Message { reject_hint: 0, ..message }, b"state"));
 }
 
 #[test]

@@ -19,6 +19,7 @@ use std::task::Waker;
 use ::raft::eraftpb::{ConfState, Message, Snapshot, SnapshotMetadata};
 use parking_lot::Mutex;
 
+use crate::raft::store::codec::declaration;
 use crate::raft::{
     GroupStorage, ReceivedSnapshot, Result, SnapshotData, SnapshotPolicy, SnapshotReceiver, SnapshotSource,
 };
@@ -216,8 +217,11 @@ impl SnapshotReceiving {
     /// the log is durable when this returns. A writer supplied by the application is flushed.
     ///
     /// # Errors
-    /// An error from the file or the writer. The snapshot is then discarded.
+    /// `InvalidData` if the data has another length than the sender's, as after a broken
+    /// connection; an error from the file or the writer. The snapshot is then discarded.
     pub fn finish(self) -> io::Result<()> {
+        declaration::check_length(&self.message, self.written)
+            .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
         let SnapshotReceiving { message, to, inbox, .. } = self;
         let (received, content) = match to {
             Destination::File(receiver) => {

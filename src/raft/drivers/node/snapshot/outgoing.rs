@@ -45,10 +45,11 @@ impl OutgoingSnapshot {
         data: SnapshotData,
         corrupt: Arc<AtomicU64>,
     ) -> Self {
-        declaration::declare(
-            &mut message,
-            if data.is_empty() { Declared::Empty } else { Declared::Streamed },
-        );
+        if data.is_empty() {
+            declaration::declare(&mut message, Declared::Empty);
+        } else {
+            declaration::declare_stream(&mut message, data.len());
+        }
         OutgoingSnapshot { message, data, fails_if_dropped: true, corrupt }
     }
 

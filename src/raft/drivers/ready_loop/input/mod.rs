@@ -17,6 +17,7 @@ use super::snapshots::incoming::{self, Admitted};
 use super::snapshots::outgoing::note_delivery;
 use crate::groups::Position;
 use crate::raft::store::codec::conf_change::encode_change;
+use crate::raft::store::codec::declaration;
 use crate::raft::{Error, ReceivedSnapshot, SafeStorage};
 
 /// Giving raft its input.
@@ -50,7 +51,7 @@ impl ReadyLoop {
     ///
     /// # Errors
     /// A storage error that wraps [`Error::OtherSnapshot`] if `received` does not match the
-    /// message, or else a [`Refusal`].
+    /// message, or else a [`Refusal`], such as for a transfer that has ended early.
     pub fn step_snapshot(
         &mut self,
         raw: &mut RawNode<SafeStorage>,
@@ -60,6 +61,12 @@ impl ReadyLoop {
         let metadata = message.get_snapshot().get_metadata();
         let at = Position { index: metadata.index, term: metadata.term };
         received.check(Some(self.writer.storage().as_group()), at, metadata.get_conf_state())?;
+        if let Err(why) = declaration::check_length(&message, received.len()) {
+            let group = self.writer.storage().id();
+            let kind = message.get_msg_type();
+            let refusal = Refusal::InvalidMessage { group, from: message.from, kind, why };
+            return Err(StorageError::Other(Box::new(refusal)).into());
+        }
         match self
             .check_message(raw, &message)
             .and_then(|()| self.deliver_snapshot(raw, message, Some(received)))

@@ -125,8 +125,11 @@ impl Outgoing {
             }
         }
         if message.get_snapshot().data.is_empty() {
-            let is_empty_state = bytes == 0 && has_its_data;
-            declaration::declare(message, if is_empty_state { Declared::Empty } else { Declared::Streamed });
+            if bytes == 0 && has_its_data {
+                declaration::declare(message, Declared::Empty);
+            } else {
+                declaration::declare_stream(message, bytes);
+            }
         }
         let is_view = bytes == SnapshotData::UNKNOWN_LENGTH;
         let timeout = raft.election_timeout() as u64;
