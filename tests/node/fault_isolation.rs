@@ -16,8 +16,10 @@ use seawall_test_support::node::{Group, SOON, two_learners};
 
 const GROUP: u64 = 7;
 
+/// Without relocation, because [`flip`] must find the only copy of an entry.
 fn options() -> RaftOptions {
-    RaftOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(64 << 10))
+    let options = RaftOptions::new().first_start(true).node_id(1).max_relocated_size(0);
+    options.wal(Options::new().segment_size(64 << 10))
 }
 
 fn open(disk: &SimDisk) -> RaftLog {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raft::Storage as _;
@@ -180,6 +181,29 @@ fn a_transfer_of_the_wrong_length_is_refused() {
         assert_eq!(receive(wrong), (Err(io::ErrorKind::InvalidData), false));
     }
     assert_eq!(receive(&data), (Ok(()), true));
+}
+
+/// The log is opened without `purge_in_background`, and nobody calls `purge`.
+#[test]
+fn compaction_frees_disk_space() {
+    let mut group = Group::new(&[1]);
+    group.elect(1);
+    group.settle();
+    for _ in 0..8 {
+        let _open = group.propose(1, &vec![0; SMALL as usize / 2]);
+        group.settle();
+    }
+    let log = group.node(1).storage().log();
+    let oldest = log.wal().segments()[0].id;
+    let index = group.node(1).status().applied;
+    group.node(1).save_snapshot(index, b"state").unwrap();
+    assert_eq!(group.node(1).compact(index).unwrap(), index);
+    group.settle();
+    let begun = Instant::now();
+    while log.wal().segments()[0].id == oldest {
+        assert!(begun.elapsed() < SOON, "{:?}", log.wal().segments());
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }
 
 #[test]

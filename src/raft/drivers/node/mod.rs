@@ -106,6 +106,10 @@ impl Node {
         let drive = claim(&config.raft, &storage, config.is_hosted)
             .map_err(NodeError::of_start)?
             .streaming_snapshots();
+        // A host purges from a task of its own.
+        if !config.is_hosted {
+            storage.shared().log().start_purger().map_err(crate::raft::Error::from)?;
+        }
         let storage = if config.retains_entries { storage.retaining_entries() } else { storage };
         Node::start(config, &storage.fetching(), &Arc::new(drive))
     }
