@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::raft::eraftpb::Message;
 
-use crate::raft::drivers::ready_loop::snapshots::declaration::{self, Declared};
+use crate::raft::store::codec::declaration::{self, Declared};
 use crate::raft::store::scrub_and_replace::shows_corrupt_snapshot;
 use crate::raft::{Error, SnapshotData};
 
@@ -45,10 +45,11 @@ impl OutgoingSnapshot {
         data: SnapshotData,
         corrupt: Arc<AtomicU64>,
     ) -> Self {
-        declaration::declare(
-            &mut message,
-            if data.is_empty() { Declared::Empty } else { Declared::Streamed },
-        );
+        if data.is_empty() {
+            declaration::declare(&mut message, Declared::Empty);
+        } else {
+            declaration::declare_stream(&mut message, data.len());
+        }
         OutgoingSnapshot { message, data, fails_if_dropped: true, corrupt }
     }
 

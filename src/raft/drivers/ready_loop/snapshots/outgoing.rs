@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ::raft::eraftpb::Message;
 use ::raft::{INVALID_INDEX, Progress, ProgressState, Raft, RawNode, SnapshotStatus, StateRole};
 
-use super::declaration::{self, Declared};
 use super::transfers::{HoldLimits, Lost, Sent, Transfers};
+use crate::raft::store::codec::declaration::{self, Declared};
 use crate::raft::{SafeStorage, SnapshotData, SnapshotPolicy};
 use crate::util::trace::event;
 
@@ -125,8 +125,11 @@ impl Outgoing {
             }
         }
         if message.get_snapshot().data.is_empty() {
-            let is_empty_state = bytes == 0 && has_its_data;
-            declaration::declare(message, if is_empty_state { Declared::Empty } else { Declared::Streamed });
+            if bytes == 0 && has_its_data {
+                declaration::declare(message, Declared::Empty);
+            } else {
+                declaration::declare_stream(message, bytes);
+            }
         }
         let is_view = bytes == SnapshotData::UNKNOWN_LENGTH;
         let timeout = raft.election_timeout() as u64;
