@@ -15,7 +15,7 @@
 //! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `ScrubSchedule` |
 //! | rewrite its own files under a new key | `GroupLog::{current_key, reencrypt_segments}` |
 //! | encode its fields and files | `Cursor`, `Put` |
-//! | report an unreadable record, an incomplete group, or a failed re-encryption | `content`, `incomplete`, `not_reencrypted` |
+//! | have the errors of groups among its own | `with_group_errors!`, and the functions that format its messages |
 
 pub(crate) use super::codec::Kind;
 pub(crate) use super::handles::scrub::ScrubFiles;
@@ -33,7 +33,7 @@ pub(crate) use super::store::read::is_unreadable;
 pub(crate) use super::table::GroupTable;
 pub(crate) use super::table::known_corruption::FileReference;
 pub(crate) use super::table::shared_group::{Bounds, GroupContents};
-pub(crate) use super::types::error::{content, incomplete, not_reencrypted};
+pub(crate) use super::types::error::{content, corrupt_key, incomplete, not_reencrypted, with_group_errors};
 pub(crate) use super::types::options::ScrubSchedule;
 pub(crate) use super::types::primitives::{Cursor, Put};
 pub(crate) use super::types::problem::Problem;

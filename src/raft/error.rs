@@ -1,6 +1,5 @@
 //! Errors of a Raft log; each names the group and the index concerned.
 
-use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
@@ -8,666 +7,480 @@ use ::raft::StorageError;
 
 use crate::Lsn;
 use crate::error::{Remedy, quoted};
-use crate::groups::raft_interface::{content, incomplete, not_reencrypted};
-use crate::groups::{self, Error as Below};
+use crate::groups::raft_interface::{content, corrupt_key, incomplete, not_reencrypted, with_group_errors};
+use crate::groups::{Error as Below, KeyLimit, KeyScope};
 
-pub use crate::groups::ContentProblem;
+pub use crate::groups::{ContentProblem, Missing};
 
 /// The result of everything in the Raft layer that can fail.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Errors of a Raft log.
-///
-/// Every variant except [`Error::Log`], [`Error::Content`], [`Error::CorruptKey`] and
-/// [`Error::Incomplete`] is a validation error: nothing was staged and nothing changed. Variants
-/// shared with [`groups::Error`] have the same messages, apart from the advice for lost data.
-#[derive(Clone, thiserror::Error)]
-#[non_exhaustive]
-pub enum Error {
-    /// The underlying log failed or found corruption.
-    #[error(transparent)]
-    Log(crate::Error),
+with_group_errors! {
+    remedy: Remedy::ReplaceMember,
+    gap: "group {group}: entry {index} would leave a gap: append from {expected}",
+    below_first: "group {group}: entry {index} is below the first index {first}: entries there were compacted. \
+                  Continue from {first}, or from a snapshot",
 
-    /// Node id 0 is invalid: raft uses it to mean "no node".
-    #[error("node id 0 is invalid: raft uses it for \"nobody\"; number the nodes from 1")]
-    InvalidNodeId,
+    /// Errors of a Raft log.
+    ///
+    /// Every variant except [`Error::Log`], [`Error::Content`], [`Error::CorruptKey`] and
+    /// [`Error::Incomplete`] is a validation error: nothing was staged and nothing changed. The
+    /// variants up to `Incomplete` are also those of [`groups::Error`](crate::groups::Error).
+    pub enum Error {
+        /// Node id 0 is invalid: raft uses it to mean "no node".
+        #[error("node id 0 is invalid: raft uses it for \"nobody\"; number the nodes from 1")]
+        InvalidNodeId,
 
-    /// The directory holds a log that was not written as a log of groups.
-    #[error("{}", Below::NotGroups { dir: dir.clone() })]
-    NotGroups {
-        /// The directory.
-        dir: PathBuf,
-    },
+        /// A migration or a restore into this log was interrupted, so its groups may be incomplete.
+        #[error(
+            "{dir}: a migration or a restore into this log was interrupted, so its groups may be incomplete. Open it \
+             with `RaftOptions::migrate`, which finishes a migration, or restore it again", dir = dir.display()
+        )]
+        MigrationUnfinished {
+            /// The directory.
+            dir: PathBuf,
+        },
 
-    /// A migration or a restore into this log was interrupted, so its groups may be incomplete.
-    #[error(
-        "{dir}: a migration or a restore into this log was interrupted, so its groups may be incomplete. Open it \
-         with `RaftOptions::migrate`, which finishes a migration, or restore it again", dir = dir.display()
-    )]
-    MigrationUnfinished {
-        /// The directory.
-        dir: PathBuf,
-    },
+        /// The directory holds a log of raft-engine, and none of this crate. Nothing was created.
+        #[error(
+            "{log} holds a raft-engine log. A new log there would be empty, and this node would forget its votes and entries. \
+             Convert it with `seawall import-raft-engine {dir} NEW`, or open it with `RaftOptions::migrate`",
+            log = dir.display(), dir = quoted(dir)
+        )]
+        RaftEngineDirectory {
+            /// The directory.
+            dir: PathBuf,
+        },
 
-    /// The directory holds a log of raft-engine, and none of this crate. Nothing was created.
-    #[error(
-        "{log} holds a raft-engine log. A new log there would be empty, and this node would forget its votes and entries. \
-         Convert it with `seawall import-raft-engine {dir} NEW`, or open it with `RaftOptions::migrate`",
-        log = dir.display(), dir = quoted(dir)
-    )]
-    RaftEngineDirectory {
-        /// The directory.
-        dir: PathBuf,
-    },
+        /// The directory is missing or holds no log, and no first start was declared.
+        #[error(
+            "{} holds no Raft log. If this member has run before, check the path and that its volume is mounted: it \
+             must not start without its votes and entries. Only at its first start, pass the initial members to \
+             `RaftOptions::open_group`, or set `RaftOptions::first_start`",
+            dir.display()
+        )]
+        NoLog {
+            /// The directory.
+            dir: PathBuf,
+        },
 
-    /// The directory is missing or holds no log, and no first start was declared.
-    #[error(
-        "{} holds no Raft log. If this member has run before, check the path and that its volume is mounted: it \
-         must not start without its votes and entries. Only at its first start, pass the initial members to \
-         `RaftOptions::open_group`, or set `RaftOptions::first_start`",
-        dir.display()
-    )]
-    NoLog {
-        /// The directory.
-        dir: PathBuf,
-    },
+        /// An entry's term is lower than that of the entry before it.
+        #[error(
+            "group {group}: entry {index} has term {term}, but the one before it has {previous}. Terms must not \
+             decrease: reject the message that contained it"
+        )]
+        TermFalls {
+            /// The group.
+            group: u64,
+            /// The entry's index.
+            index: u64,
+            /// Its term.
+            term: u64,
+            /// The term of the entry before it.
+            previous: u64,
+        },
 
-    /// The log has no such group, or it was removed.
-    #[error("{}", Below::NoSuchGroup { group: *group })]
-    NoSuchGroup {
-        /// The group asked for.
-        group: u64,
-    },
+        /// An entry would overwrite one that is committed.
+        #[error(
+            "group {group}: entry {index} would overwrite a committed one (commit is {commit}): reject the \
+             message that contained it, and check that this directory is the node's own"
+        )]
+        OverwritesCommitted {
+            /// The group.
+            group: u64,
+            /// The entry's index.
+            index: u64,
+            /// The commit index.
+            commit: u64,
+        },
 
-    /// The group already exists.
-    #[error("{}", Below::GroupExists { group: *group })]
-    GroupExists {
-        /// The group.
-        group: u64,
-    },
+        /// A `HardState` has a lower term than the one stored.
+        #[error(
+            "group {group}: HardState term {term} is below the stored {current}. Terms must not decrease: store \
+             the HardStates in raft's order"
+        )]
+        HardStateTermFalls {
+            /// The group.
+            group: u64,
+            /// The term offered.
+            term: u64,
+            /// The term stored.
+            current: u64,
+        },
 
-    /// Another batch changed the group after this one was checked.
-    #[error("{}", Below::BatchConflict { group: *group })]
-    BatchConflict {
-        /// The group that changed.
-        group: u64,
-    },
+        /// A `HardState` has a lower commit index than the one stored.
+        #[error(
+            "group {group}: HardState commit {index} is below the stored {current}. It must not decrease: store \
+             the HardStates in raft's order"
+        )]
+        CommitFalls {
+            /// The group.
+            group: u64,
+            /// The commit index offered.
+            index: u64,
+            /// The commit index stored.
+            current: u64,
+        },
 
-    /// The batch was created by another log.
-    #[error("{}", Below::ForeignBatch)]
-    ForeignBatch,
+        /// A `HardState` changes a vote that was given in the same term.
+        #[error(
+            "group {group}: in term {term} the vote went to {current} and cannot change to {vote}: vote in \
+             a higher term, and check that this directory is the node's own"
+        )]
+        VoteChanges {
+            /// The group.
+            group: u64,
+            /// The term.
+            term: u64,
+            /// The vote offered.
+            vote: u64,
+            /// The vote stored.
+            current: u64,
+        },
 
-    /// An entry would leave a gap in the log.
-    #[error("group {group}: entry {index} would leave a gap: append from {expected}")]
-    Gap {
-        /// The group.
-        group: u64,
-        /// The entry's index.
-        index: u64,
-        /// The highest index that could be appended.
-        expected: u64,
-    },
+        /// A `HardState` commits entries that the log does not have. Raft would refuse to start
+        /// with it.
+        #[error(
+            "group {group}: HardState commit {index} is beyond the last index {last}: append the entries first"
+        )]
+        CommitBeyondLast {
+            /// The group.
+            group: u64,
+            /// The commit index offered.
+            index: u64,
+            /// The log's last index.
+            last: u64,
+        },
 
-    /// An entry lies in the compacted part of the log.
-    #[error(
-        "group {group}: entry {index} is below the first index {first}: entries there were compacted. \
-         Continue from {first}, or from a snapshot"
-    )]
-    BelowFirst {
-        /// The group.
-        group: u64,
-        /// The entry's index.
-        index: u64,
-        /// The log's first index.
-        first: u64,
-    },
+        /// A snapshot is not beyond what is committed, so it contains nothing new.
+        #[error("group {group}: snapshot at {index} is out of date because commit is {commit}: ignore it")]
+        SnapshotOutOfDate {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+            /// The commit index.
+            commit: u64,
+        },
 
-    /// The index is `u64::MAX`. Raft needs to be able to represent the last index plus one.
-    #[error("{}", Below::IndexExhausted { group: *group, index: *index })]
-    IndexExhausted {
-        /// The group.
-        group: u64,
-        /// The index.
-        index: u64,
-    },
+        /// A snapshot's term contradicts the log.
+        #[error(
+            "group {group}: snapshot at {index} has term {term}, which is below {previous}, the term \
+             before it: reject it, because it belongs to another history"
+        )]
+        SnapshotTermFalls {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+            /// The snapshot's term.
+            term: u64,
+            /// The term of the newest entry known to be committed.
+            previous: u64,
+        },
 
-    /// The entries of one call are not consecutive.
-    #[error("{}", Below::NotContiguous { group: *group, index: *index, expected: *expected })]
-    NotContiguous {
-        /// The group.
-        group: u64,
-        /// The entry's index.
-        index: u64,
-        /// The expected index.
-        expected: u64,
-    },
+        /// A snapshot names no members. A group restored from it could never elect a leader.
+        #[error(
+            "group {group}: snapshot at {index} has an empty ConfState, so no leader could be elected from \
+             it: create it with the members at that index"
+        )]
+        EmptyConfState {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+        },
 
-    /// An entry's term is lower than that of the entry before it.
-    #[error(
-        "group {group}: entry {index} has term {term}, but the one before it has {previous}. Terms must not decrease: reject the message that contained it"
-    )]
-    TermFalls {
-        /// The group.
-        group: u64,
-        /// The entry's index.
-        index: u64,
-        /// Its term.
-        term: u64,
-        /// The term of the entry before it.
-        previous: u64,
-    },
+        /// The received snapshot is not the one to be installed.
+        #[error(
+            "group {group}: the snapshot to be installed is at {index}; the one received at {received} differs in index, term \
+             or members, or belongs to another group: receive the right one"
+        )]
+        OtherSnapshot {
+            /// The group.
+            group: u64,
+            /// The index of the snapshot to be installed; 0 without one.
+            index: u64,
+            /// The index of the received one.
+            received: u64,
+        },
 
-    /// An entry would overwrite one that is committed.
-    #[error(
-        "group {group}: entry {index} would overwrite a committed one (commit is {commit}): reject the \
-         message that contained it, and check that this directory is the node's own"
-    )]
-    OverwritesCommitted {
-        /// The group.
-        group: u64,
-        /// The entry's index.
-        index: u64,
-        /// The commit index.
-        commit: u64,
-    },
+        /// A snapshot's index is beyond the applied index.
+        #[error(
+            "group {group}: snapshot at {index} is beyond the applied index {applied}: record what is \
+             applied first"
+        )]
+        SnapshotBeyondApplied {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+            /// The applied index.
+            applied: u64,
+        },
 
-    /// A `HardState` has a lower term than the one stored.
-    #[error(
-        "group {group}: HardState term {term} is below the stored {current}. Terms must not decrease: store \
-         the HardStates in raft's order"
-    )]
-    HardStateTermFalls {
-        /// The group.
-        group: u64,
-        /// The term offered.
-        term: u64,
-        /// The term stored.
-        current: u64,
-    },
+        /// A snapshot that is not newer than the present one.
+        #[error("group {group}: snapshot at {index} is not newer than the one at {current}: keep that one")]
+        SnapshotNotNewer {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+            /// The index of the present snapshot.
+            current: u64,
+        },
 
-    /// A `HardState` has a lower commit index than the one stored.
-    #[error(
-        "group {group}: HardState commit {index} is below the stored {current}. It must not decrease: store \
-         the HardStates in raft's order"
-    )]
-    CommitFalls {
-        /// The group.
-        group: u64,
-        /// The commit index offered.
-        index: u64,
-        /// The commit index stored.
-        current: u64,
-    },
+        /// Compaction would remove entries that the state machine has not applied.
+        #[error(
+            "group {group}: compaction to {index} is beyond the applied index {applied}: apply first, or \
+             compact less"
+        )]
+        CompactBeyondApplied {
+            /// The group.
+            group: u64,
+            /// The last index to be removed.
+            index: u64,
+            /// The applied index.
+            applied: u64,
+        },
 
-    /// A `HardState` changes a vote that was given in the same term.
-    #[error(
-        "group {group}: in term {term} the vote went to {current} and cannot change to {vote}: vote in \
-         a higher term, and check that this directory is the node's own"
-    )]
-    VoteChanges {
-        /// The group.
-        group: u64,
-        /// The term.
-        term: u64,
-        /// The vote offered.
-        vote: u64,
-        /// The vote stored.
-        current: u64,
-    },
+        /// Compaction would remove entries that no durable snapshot covers: a lagging follower
+        /// could not catch up.
+        #[error(
+            "group {group}: compaction to {index} is beyond the newest snapshot ({snapshot}, 0 = none): \
+             save a snapshot first"
+        )]
+        CompactBeyondSnapshot {
+            /// The group.
+            group: u64,
+            /// The last index to be removed.
+            index: u64,
+            /// The newest snapshot's index; 0 without one.
+            snapshot: u64,
+        },
 
-    /// A `HardState` commits entries that the log does not have. Raft would refuse to start with
-    /// it.
-    #[error(
-        "group {group}: HardState commit {index} is beyond the last index {last}: append the entries first"
-    )]
-    CommitBeyondLast {
-        /// The group.
-        group: u64,
-        /// The commit index offered.
-        index: u64,
-        /// The log's last index.
-        last: u64,
-    },
+        /// Compaction would remove entries that a durable state machine has not reported as durably
+        /// applied.
+        #[error(
+            "group {group}: compaction to {index} is beyond what the state machine has durably applied ({durable}): report \
+             what is durable first, or compact less"
+        )]
+        CompactBeyondDurable {
+            /// The group.
+            group: u64,
+            /// The last index to be removed.
+            index: u64,
+            /// The index up to which everything was reported as durably applied.
+            durable: u64,
+        },
 
-    /// A snapshot is not beyond what is committed, so it contains nothing new.
-    #[error("group {group}: snapshot at {index} is out of date because commit is {commit}: ignore it")]
-    SnapshotOutOfDate {
-        /// The group.
-        group: u64,
-        /// The snapshot's index.
-        index: u64,
-        /// The commit index.
-        commit: u64,
-    },
+        /// The operation requires on-demand snapshots, but the group stores snapshot files.
+        #[error(
+            "group {group}: its snapshots are kept beside the log: save one with `save_snapshot`, or switch to a durable \
+             state machine with `snapshots_on_demand`"
+        )]
+        SnapshotsAreKept {
+            /// The group.
+            group: u64,
+        },
 
-    /// A snapshot's term contradicts the log.
-    #[error(
-        "group {group}: snapshot at {index} has term {term}, which is below {previous}, the term \
-         before it: reject it, because it belongs to another history"
-    )]
-    SnapshotTermFalls {
-        /// The group.
-        group: u64,
-        /// The snapshot's index.
-        index: u64,
-        /// The snapshot's term.
-        term: u64,
-        /// The term of the newest entry known to be committed.
-        previous: u64,
-    },
+        /// The operation requires snapshot files, but the group creates snapshots on demand.
+        #[error(
+            "group {group}: its snapshots are made on demand, and none is kept beside the log: report what is durably applied, \
+             answer with a `SnapshotProvider`, or switch to files with `keep_snapshots`"
+        )]
+        SnapshotsOnDemand {
+            /// The group.
+            group: u64,
+        },
 
-    /// A snapshot names no members. A group restored from it could never elect a leader.
-    #[error(
-        "group {group}: snapshot at {index} has an empty ConfState, so no leader could be elected from \
-         it: create it with the members at that index"
-    )]
-    EmptyConfState {
-        /// The group.
-        group: u64,
-        /// The snapshot's index.
-        index: u64,
-    },
+        /// A snapshot would replace the log of a group with a durable state machine, but was not
+        /// announced first.
+        #[error(
+            "group {group}: snapshot at {index} was not announced: announce it with `announce_snapshot`, commit, install it in \
+             the state machine, and only then in the log"
+        )]
+        SnapshotNotAnnounced {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+        },
 
-    /// The received snapshot is not the one to be installed.
-    #[error(
-        "group {group}: the snapshot to be installed is at {index}; the one received at {received} differs in index, term \
-         or members, or belongs to another group: receive the right one"
-    )]
-    OtherSnapshot {
-        /// The group.
-        group: u64,
-        /// The index of the snapshot to be installed; 0 without one.
-        index: u64,
-        /// The index of the received one.
-        received: u64,
-    },
+        /// An applied index, or the index of a checkpoint, is beyond the stored commit index.
+        #[error(
+            "group {group}: applied {index} is beyond the stored commit index {commit}. If raft has committed that \
+             entry, store the commit index first: stage the HardState, `WriteBatch::light_ready` or \
+             `WriteBatch::set_commit`. Otherwise pass the index that the state machine has applied"
+        )]
+        AppliedBeyondCommit {
+            /// The group.
+            group: u64,
+            /// The applied index offered.
+            index: u64,
+            /// The commit index.
+            commit: u64,
+        },
 
-    /// A snapshot's index is beyond the applied index.
-    #[error(
-        "group {group}: snapshot at {index} is beyond the applied index {applied}: record what is \
-         applied first"
-    )]
-    SnapshotBeyondApplied {
-        /// The group.
-        group: u64,
-        /// The snapshot's index.
-        index: u64,
-        /// The applied index.
-        applied: u64,
-    },
+        /// A durably applied index is below the stored one.
+        #[error(
+            "group {group}: applied {index} is below the stored {current}. It must not decrease: report what is \
+             applied in order"
+        )]
+        AppliedFalls {
+            /// The group.
+            group: u64,
+            /// The applied index offered.
+            index: u64,
+            /// The applied index stored.
+            current: u64,
+        },
 
-    /// A snapshot that is not newer than the present one.
-    #[error("group {group}: snapshot at {index} is not newer than the one at {current}: keep that one")]
-    SnapshotNotNewer {
-        /// The group.
-        group: u64,
-        /// The snapshot's index.
-        index: u64,
-        /// The index of the present snapshot.
-        current: u64,
-    },
+        /// The log cannot continue from the state machine's applied index.
+        #[error(
+            "group {group}: the state machine says it applied up to {index}, but the log can continue only from \
+             [{lowest}, {highest}]. If below: restore the state machine from the newest snapshot first. If above: \
+             the log is older than the state machine, so they do not belong together"
+        )]
+        AppliedOutOfRange {
+            /// The group.
+            group: u64,
+            /// The state machine's applied index.
+            index: u64,
+            /// The lowest index that the log can continue from.
+            lowest: u64,
+            /// The highest index that the log can continue from.
+            highest: u64,
+        },
 
-    /// Compaction would remove entries that the state machine has not applied.
-    #[error(
-        "group {group}: compaction to {index} is beyond the applied index {applied}: apply first, or \
-         compact less"
-    )]
-    CompactBeyondApplied {
-        /// The group.
-        group: u64,
-        /// The last index to be removed.
-        index: u64,
-        /// The applied index.
-        applied: u64,
-    },
+        /// The entry last applied by the state machine differs from the log's.
+        #[error(
+            "group {group}: the state machine applied index {index} with term {given}, but the log has term {found} \
+             there, so they do not belong together. Check which directory this process was given, or restore the state \
+             machine from this log's newest snapshot"
+        )]
+        AppliedTermMismatch {
+            /// The group.
+            group: u64,
+            /// The index in question.
+            index: u64,
+            /// The term according to the state machine.
+            given: u64,
+            /// The term in the log.
+            found: u64,
+        },
 
-    /// Compaction would remove entries that no durable snapshot covers: a lagging follower could
-    /// not catch up.
-    #[error(
-        "group {group}: compaction to {index} is beyond the newest snapshot ({snapshot}, 0 = none): \
-         save a snapshot first"
-    )]
-    CompactBeyondSnapshot {
-        /// The group.
-        group: u64,
-        /// The last index to be removed.
-        index: u64,
-        /// The newest snapshot's index; 0 without one.
-        snapshot: u64,
-    },
+        /// Raft cannot be started with the group's `ConfState`: it would panic.
+        #[error(
+            "group {group} cannot be started: {why}. Store its members as of index {index} with `WriteBatch::set_conf_state`"
+        )]
+        UnusableConfState {
+            /// The group.
+            group: u64,
+            /// The index from which the ConfState is in effect.
+            index: u64,
+            /// Why raft cannot start with the ConfState.
+            why: &'static str,
+        },
 
-    /// Compaction would remove entries that a durable state machine has not reported as durably
-    /// applied.
-    #[error(
-        "group {group}: compaction to {index} is beyond what the state machine has durably applied ({durable}): report \
-         what is durable first, or compact less"
-    )]
-    CompactBeyondDurable {
-        /// The group.
-        group: u64,
-        /// The last index to be removed.
-        index: u64,
-        /// The index up to which everything was reported as durably applied.
-        durable: u64,
-    },
+        /// A driver cannot start on this group.
+        #[error("group {group} cannot be started: {problem}")]
+        CannotStart {
+            /// The group.
+            group: u64,
+            /// The reason.
+            problem: StartProblem,
+        },
 
-    /// The operation requires on-demand snapshots, but the group stores snapshot files.
-    #[error(
-        "group {group}: its snapshots are kept beside the log: save one with `save_snapshot`, or switch to a durable \
-         state machine with `snapshots_on_demand`"
-    )]
-    SnapshotsAreKept {
-        /// The group.
-        group: u64,
-    },
+        /// Raft has accepted an entry that the log cannot store. The entry was neither stored nor
+        /// sent.
+        #[error(
+            "group {group}: entry {index} has {size} bytes, but the limit is {max} (`Options::max_record_size`). Refuse such \
+             proposals, or raise the limit on every member, and start this member again"
+        )]
+        EntryTooLarge {
+            /// The group.
+            group: u64,
+            /// The entry's index.
+            index: u64,
+            /// The bytes that it would take, with its context and the context's length.
+            size: u64,
+            /// The limit in bytes.
+            max: u64,
+        },
 
-    /// The operation requires snapshot files, but the group creates snapshots on demand.
-    #[error(
-        "group {group}: its snapshots are made on demand, and none is kept beside the log: report what is durably applied, \
-         answer with a `SnapshotProvider`, or switch to files with `keep_snapshots`"
-    )]
-    SnapshotsOnDemand {
-        /// The group.
-        group: u64,
-    },
+        /// The application has called `RawNode::ready` beside a [`ReadyLoop`](super::ReadyLoop).
+        #[error(
+            "group {group}: `RawNode::ready` was called outside its `ReadyLoop`, so that Ready was not stored. Remove the \
+             calls of `ready` and `advance`"
+        )]
+        ReadyTakenElsewhere {
+            /// The group.
+            group: u64,
+        },
 
-    /// A snapshot would replace the log of a group with a durable state machine, but was not
-    /// announced first.
-    #[error(
-        "group {group}: snapshot at {index} was not announced: announce it with `announce_snapshot`, commit, install it in \
-         the state machine, and only then in the log"
-    )]
-    SnapshotNotAnnounced {
-        /// The group.
-        group: u64,
-        /// The snapshot's index.
-        index: u64,
-    },
+        /// The application has passed a snapshot without data to `RawNode::step`. Only the loop's
+        /// own `step` can tell an empty state from a streamed one. Nothing was installed.
+        #[error(
+            "group {group}: `RawNode::step` was given the snapshot at {index}, which has no data. Pass messages to \
+             `ReadyLoop::step`, and that of a streamed snapshot to `ReadyLoop::step_snapshot`"
+        )]
+        SnapshotNotReceived {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+        },
 
-    /// An applied index, or the index of a checkpoint, is beyond the stored commit index.
-    #[error(
-        "group {group}: applied {index} is beyond the stored commit index {commit}. If raft has committed that \
-         entry, store the commit index first: stage the HardState, `WriteBatch::light_ready` or \
-         `WriteBatch::set_commit`. Otherwise pass the index that the state machine has applied"
-    )]
-    AppliedBeyondCommit {
-        /// The group.
-        group: u64,
-        /// The applied index offered.
-        index: u64,
-        /// The commit index.
-        commit: u64,
-    },
+        /// [`GroupHandler::handle`](super::GroupHandler::handle) has failed to apply entries or to
+        /// restore a snapshot. The loop has stopped, because the state machine is incomplete.
+        #[error(
+            "group {group}: the handler has failed to apply the work up to index {index}, so its state machine is \
+             incomplete. Fix the cause, and start the member again"
+        )]
+        NotApplied {
+            /// The group.
+            group: u64,
+            /// The index of the work's last entry, or of its snapshot.
+            index: u64,
+        },
 
-    /// A durably applied index is below the stored one.
-    #[error(
-        "group {group}: applied {index} is below the stored {current}. It must not decrease: report what is \
-         applied in order"
-    )]
-    AppliedFalls {
-        /// The group.
-        group: u64,
-        /// The applied index offered.
-        index: u64,
-        /// The applied index stored.
-        current: u64,
-    },
+        /// A [`ReadyLoop`](super::ReadyLoop) was given the `RawNode` of another group.
+        #[error(
+            "group {group}: its `ReadyLoop` was given another `RawNode`: pass the one that was started with it"
+        )]
+        OtherRawNode {
+            /// The loop's group.
+            group: u64,
+        },
 
-    /// The log cannot continue from the state machine's applied index.
-    #[error(
-        "group {group}: the state machine says it applied up to {index}, but the log can continue only from \
-         [{lowest}, {highest}]. If below: restore the state machine from the newest snapshot first. If above: \
-         the log is older than the state machine, so they do not belong together"
-    )]
-    AppliedOutOfRange {
-        /// The group.
-        group: u64,
-        /// The state machine's applied index.
-        index: u64,
-        /// The lowest index that the log can continue from.
-        lowest: u64,
-        /// The highest index that the log can continue from.
-        highest: u64,
-    },
+        /// A `ConfState` for an index below that of the stored one.
+        #[error(
+            "group {group}: ConfState of index {index} is older than the stored one of index {current}: store \
+             them in the order of their changes"
+        )]
+        ConfStateFalls {
+            /// The group.
+            group: u64,
+            /// The index offered.
+            index: u64,
+            /// The index of the stored one.
+            current: u64,
+        },
 
-    /// The entry last applied by the state machine differs from the log's.
-    #[error(
-        "group {group}: the state machine applied index {index} with term {given}, but the log has term {found} \
-         there, so they do not belong together. Check which directory this process was given, or restore the state \
-         machine from this log's newest snapshot"
-    )]
-    AppliedTermMismatch {
-        /// The group.
-        group: u64,
-        /// The index in question.
-        index: u64,
-        /// The term according to the state machine.
-        given: u64,
-        /// The term in the log.
-        found: u64,
-    },
-
-    /// Raft cannot be started with the group's `ConfState`: it would panic.
-    #[error(
-        "group {group} cannot be started: {why}. Store its members as of index {index} with `WriteBatch::set_conf_state`"
-    )]
-    UnusableConfState {
-        /// The group.
-        group: u64,
-        /// The index from which the ConfState is in effect.
-        index: u64,
-        /// Why raft cannot start with the ConfState.
-        why: &'static str,
-    },
-
-    /// A driver cannot start on this group.
-    #[error("group {group} cannot be started: {problem}")]
-    CannotStart {
-        /// The group.
-        group: u64,
-        /// The reason.
-        problem: StartProblem,
-    },
-
-    /// Raft has accepted an entry that the log cannot store. The entry was neither stored nor sent.
-    #[error(
-        "group {group}: entry {index} has {size} bytes, but the limit is {max} (`Options::max_record_size`). Refuse such \
-         proposals, or raise the limit on every member, and start this member again"
-    )]
-    EntryTooLarge {
-        /// The group.
-        group: u64,
-        /// The entry's index.
-        index: u64,
-        /// The bytes that it would take, with its context and the context's length.
-        size: u64,
-        /// The limit in bytes.
-        max: u64,
-    },
-
-    /// The application has called `RawNode::ready` beside a [`ReadyLoop`](super::ReadyLoop).
-    #[error(
-        "group {group}: `RawNode::ready` was called outside its `ReadyLoop`, so that Ready was not stored. Remove the \
-         calls of `ready` and `advance`"
-    )]
-    ReadyTakenElsewhere {
-        /// The group.
-        group: u64,
-    },
-
-    /// The application has passed a snapshot without data to `RawNode::step`. Only the loop's own
-    /// `step` can tell an empty state from a streamed one. Nothing was installed.
-    #[error(
-        "group {group}: `RawNode::step` was given the snapshot at {index}, which has no data. Pass messages to \
-         `ReadyLoop::step`, and that of a streamed snapshot to `ReadyLoop::step_snapshot`"
-    )]
-    SnapshotNotReceived {
-        /// The group.
-        group: u64,
-        /// The snapshot's index.
-        index: u64,
-    },
-
-    /// [`GroupHandler::handle`](super::GroupHandler::handle) has failed to apply entries or to
-    /// restore a snapshot. The loop has stopped, because the state machine is incomplete.
-    #[error(
-        "group {group}: the handler has failed to apply the work up to index {index}, so its state machine is \
-         incomplete. Fix the cause, and start the member again"
-    )]
-    NotApplied {
-        /// The group.
-        group: u64,
-        /// The index of the work's last entry, or of its snapshot.
-        index: u64,
-    },
-
-    /// A [`ReadyLoop`](super::ReadyLoop) was given the `RawNode` of another group.
-    #[error(
-        "group {group}: its `ReadyLoop` was given another `RawNode`: pass the one that was started with it"
-    )]
-    OtherRawNode {
-        /// The loop's group.
-        group: u64,
-    },
-
-    /// A term given with an index differs from the one in the log.
-    #[error("{}", Below::TermMismatch { group: *group, index: *index, term: *term, expected: *expected })]
-    TermMismatch {
-        /// The group.
-        group: u64,
-        /// The index.
-        index: u64,
-        /// The term offered.
-        term: u64,
-        /// The term in the log.
-        expected: u64,
-    },
-
-    /// A `ConfState` for an index below that of the stored one.
-    #[error(
-        "group {group}: ConfState of index {index} is older than the stored one of index {current}: store \
-         them in the order of their changes"
-    )]
-    ConfStateFalls {
-        /// The group.
-        group: u64,
-        /// The index offered.
-        index: u64,
-        /// The index of the stored one.
-        current: u64,
-    },
-
-    /// A `ConfState` for an index that is not committed.
-    #[error(
-        "group {group}: ConfState of index {index} is beyond commit {commit}: store the HardState first or in \
-         the same batch"
-    )]
-    ConfStateBeyondCommit {
-        /// The group.
-        group: u64,
-        /// The index offered.
-        index: u64,
-        /// The commit index.
-        commit: u64,
-    },
-
-    /// A replacement for a corrupt entry differs from the part of the original that survives.
-    #[error(
-        "group {group}: the replacement for entry {index} was refused, because {why}. Nothing was changed; take it \
-         from another member of the same group"
-    )]
-    WrongReplacement {
-        /// The group.
-        group: u64,
-        /// The entry's index.
-        index: u64,
-        /// How the replacement differs from the original.
-        why: &'static str,
-    },
-
-    /// `reencrypt` met an intact entry that it cannot decode or store. The entry is unchanged.
-    #[error("{}", not_reencrypted(*group, *index, source))]
-    NotReencrypted {
-        /// The group.
-        group: u64,
-        /// The entry's index.
-        index: u64,
-        /// Why the entry could not be decoded or stored.
-        source: Box<crate::Error>,
-    },
-
-    /// A key, a value, or the total of the log's keys exceeds its limit.
-    #[error("{}", Below::KeyLimit { limit: *limit, size: *size })]
-    KeyLimit {
-        /// The limit.
-        limit: groups::KeyLimit,
-        /// The size in bytes that was refused.
-        size: u64,
-    },
-
-    /// A purge or a re-encryption met a key that exceeds the log's present size limits. The key is
-    /// unchanged, and pins its segment.
-    #[error("{}", Below::KeyNotRelocated { scope: *scope, key: key.clone(), source: source.clone() })]
-    KeyNotRelocated {
-        /// The owner of the key.
-        scope: groups::KeyScope,
-        /// The key.
-        key: Vec<u8>,
-        /// The limit that its record exceeds.
-        source: Box<crate::Error>,
-    },
-
-    /// A purge or a re-encryption met a group whose state does not fit into a segment. The state is
-    /// unchanged, and pins its segment.
-    #[error("{}", Below::StateNotRelocated { group: *group, source: source.clone() })]
-    StateNotRelocated {
-        /// The group.
-        group: u64,
-        /// The limit that the state's record exceeds.
-        source: Box<crate::Error>,
-    },
-
-    /// The log was not opened, because the record of a key fails its checksum and no footer has a
-    /// copy of it.
-    #[error("{}", Below::CorruptKey { scope: *scope, key: key.clone(), source: source.clone() })]
-    CorruptKey {
-        /// The owner of the key.
-        scope: groups::KeyScope,
-        /// The key as the corrupt record has it, if it can be read at all.
-        key: Option<Vec<u8>>,
-        /// The corruption, with its file and offset.
-        source: Box<crate::Error>,
-    },
-
-    /// A record passes its checksum, but this build cannot decode it.
-    #[error("{}", content(*group, *index, *lsn, *problem, Remedy::ReplaceMember))]
-    Content {
-        /// The group in the record's label.
-        group: u64,
-        /// The index in the record's label.
-        index: u64,
-        /// The record's LSN.
-        lsn: Lsn,
-        /// The problem.
-        problem: ContentProblem,
-    },
-
-    /// After replay a group's log is incomplete. Nothing was changed.
-    #[error("{}", incomplete(*group, *index, what, Remedy::ReplaceMember))]
-    Incomplete {
-        /// The group.
-        group: u64,
-        /// The index at which something is first missing.
-        index: u64,
-        /// The missing part.
-        what: Missing,
-    },
-}
-
-/// Prints the message rather than the fields, like [`crate::Error`].
-impl fmt::Debug for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
+        /// A `ConfState` for an index that is not committed.
+        #[error(
+            "group {group}: ConfState of index {index} is beyond commit {commit}: store the HardState first or in \
+             the same batch"
+        )]
+        ConfStateBeyondCommit {
+            /// The group.
+            group: u64,
+            /// The index offered.
+            index: u64,
+            /// The commit index.
+            commit: u64,
+        },
     }
 }
 
@@ -718,32 +531,7 @@ pub enum StartProblem {
     NoProvider,
 }
 
-/// The part of a group that is missing after replay.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum Missing {
-    /// There are records of the group but no State record for them to build on.
-    #[error("{}", groups::Missing::State)]
-    State,
-    /// Entries between two others, or right after the compacted part.
-    #[error("{}", groups::Missing::Entries)]
-    Entries,
-    /// The log ends before the commit index.
-    #[error("committed entries are missing")]
-    Committed,
-    /// The applied index lies outside the log.
-    #[error("the applied index lies outside the log")]
-    Applied,
-}
-
 impl Error {
-    /// Whether the disk or a quota is full: see [`is_full`](crate::Error::is_full) of the log's
-    /// errors.
-    #[must_use]
-    pub fn is_full(&self) -> bool {
-        matches!(self, Error::Log(e) if e.is_full())
-    }
-
     /// Whether the call lacked a resource that may return, such as disk space or descriptors.
     #[doc(hidden)]
     #[must_use]
@@ -790,13 +578,7 @@ impl From<Below> for Error {
             e @ (Below::Stream { .. } | Below::RaftDirectory { .. }) => {
                 Error::Log(crate::Error::internal(e.to_string()))
             }
-            Below::Incomplete { group, index, what } => {
-                let what = match what {
-                    groups::Missing::State => Missing::State,
-                    groups::Missing::Entries => Missing::Entries,
-                };
-                Error::Incomplete { group, index, what }
-            }
+            Below::Incomplete { group, index, what } => Error::Incomplete { group, index, what },
         }
     }
 }

@@ -16,6 +16,8 @@ use seawall_test_support::errors::{Met, check, met, met_in, variants, words};
 use seawall_test_support::raft::*;
 use seawall_test_support::raw_records;
 
+const ERRORS_OF_GROUPS: &str = include_str!("../../src/groups/types/error.rs");
+
 const SITUATIONS: &[fn() -> Vec<Met>] = &[
     invalid_entries,
     invalid_hard_states,
@@ -50,22 +52,25 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
 #[test]
 fn every_error_is_actionable() {
     let all: Vec<Met> = SITUATIONS.iter().flat_map(|situation| situation()).collect();
-    check(include_str!("../../src/raft/error.rs"), "Error", &all, &[]);
+    // The macro, which precedes its first call, has the variants that `groups::Error` has too.
+    let (shared, _) = ERRORS_OF_GROUPS.split_once("with_group_errors! {").unwrap();
+    check(&[shared, include_str!("../../src/raft/error.rs")].concat(), "Error", &all, &[]);
 }
 
 /// Covers every reason that `Error::Content` and `Error::Incomplete` can carry.
 #[test]
 fn every_replay_failure_reason_is_covered() {
-    let source = include_str!("../../src/raft/error.rs");
     let reasons =
         |all: Vec<(Error, String)>| all.into_iter().filter_map(|(e, _)| reason(&e)).collect::<BTreeSet<_>>();
-    let below = include_str!("../../src/groups/types/error.rs");
     // Replay never fails with these two. Only verification reports them: see the tests of streams.
     // `NotRaft` is tested with the refused opens.
     let is_of_replay = |name: &String| !["Tombstone", "FallingOffset", "NotRaft"].contains(&name.as_str());
-    let problems = variants(below, "ContentProblem").into_iter().filter(is_of_replay);
+    let problems = variants(ERRORS_OF_GROUPS, "ContentProblem").into_iter().filter(is_of_replay);
     assert_eq!(reasons(malformed_record_errors()), problems.collect());
-    assert_eq!(reasons(incomplete_group_errors()), variants(source, "Missing").into_iter().collect());
+    assert_eq!(
+        reasons(incomplete_group_errors()),
+        variants(ERRORS_OF_GROUPS, "Missing").into_iter().collect()
+    );
 }
 
 fn reason(e: &Error) -> Option<String> {

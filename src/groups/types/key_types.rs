@@ -82,7 +82,7 @@ pub enum KeyLimit {
 
 impl KeyLimit {
     /// The message for a `size` that exceeds this limit.
-    pub(in crate::groups) fn message(self, size: u64) -> String {
+    pub(crate) fn message(self, size: u64) -> String {
         match self {
             KeyLimit::Key => {
                 format!("a key of {size} bytes exceeds the limit of {MAX_KEY_LEN}: use a shorter key")

@@ -8,13 +8,19 @@ use std::path::Path;
 use seawall::io::Disk as _;
 use seawall::io::sim::{Fault, FaultPlan, SimDisk, Trigger};
 
-/// The variant names of the enum `name`, parsed from `source`.
+/// The variant names of the enum `name`, parsed from `source`. If a macro declares the enum in
+/// several parts, they must be in order.
 pub fn variants(source: &str, name: &str) -> Vec<String> {
-    let body = source.split(&format!("pub enum {name} {{\n")).nth(1).unwrap().split("\n}\n").next().unwrap();
-    let heads = body
-        .lines()
-        .filter(|l| l.starts_with("    ") && l[4..].starts_with(|c: char| c.is_ascii_uppercase()));
-    heads.map(|l| word(l.trim())).collect()
+    let opening = format!("pub enum {name} {{");
+    let mut names = Vec::new();
+    let mut lines = source.lines();
+    while let Some(indent) = lines.find_map(|line| line.strip_suffix(&opening)) {
+        let body = lines.by_ref().map(|line| line.strip_prefix(indent).unwrap_or(line));
+        let items = body.take_while(|line| *line != "}").filter_map(|line| line.strip_prefix("    "));
+        names.extend(items.filter(|item| item.starts_with(|c: char| c.is_ascii_uppercase())).map(word));
+    }
+    assert!(!names.is_empty(), "the source has no enum {name}");
+    names
 }
 
 fn word(text: &str) -> String {
