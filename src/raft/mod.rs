@@ -87,9 +87,7 @@ pub use ::slog;
 pub use crate::groups::{
     GroupSpace, KeyLimit, KeyScope, KeyValue, Pin, PurgeReport, ScanOrder, ScrubReport, SegmentSpace, Space,
 };
-pub use drivers::ready_loop::{
-    ChangeOutcome, CheckpointBatch, GroupFailure, GroupHandler, ReadyLoop, Refusal, Work,
-};
+pub use drivers::ready_loop::{ChangeOutcome, GroupFailure, GroupHandler, ReadyLoop, Refusal, Work};
 pub use error::{ContentProblem, Error, Missing, Result, StartProblem};
 #[doc(inline)]
 pub use node::{
@@ -101,6 +99,8 @@ pub use node::{
 pub use offline::verify::{RaftVerifyReport, verify, verify_from, verify_on};
 pub use offline::view::RaftView;
 pub use store::batch::WriteBatch;
+#[doc(hidden)]
+pub use store::checkpoint::OwnedCheckpoint;
 pub use store::log::RaftLog;
 pub use store::options::RaftOptions;
 pub use store::reconcile_state_machine::Start;

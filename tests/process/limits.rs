@@ -254,7 +254,8 @@ fn an_oversized_raft_entry_is_rejected_without_being_copied() {
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 #[cfg_attr(windows, ignore = "Windows has no limit on descriptors")]
 fn a_batch_of_checkpoints_needs_few_descriptors() {
-    use seawall::raft::{CheckpointBatch, RaftOptions, ReadyLoop};
+    use seawall::raft::{RaftOptions, ReadyLoop};
+    use seawall_test_support::raft::checkpoint_batch::CheckpointBatch;
     use seawall_test_support::raft::conf;
 
     if !alone("limits::a_batch_of_checkpoints_needs_few_descriptors") {
@@ -269,7 +270,7 @@ fn a_batch_of_checkpoints_needs_few_descriptors() {
         let (mut raw, mut ready_loop) = ReadyLoop::start(&raft::Config::new(1), storage, &logger).unwrap();
         raw.campaign().unwrap();
         while ready_loop.next(&mut raw).unwrap().is_some() {}
-        ready_loop.checkpoint_in(&mut batch, 1, b"state".to_vec(), 0).unwrap();
+        batch.add(&mut ready_loop, 1, b"state".to_vec(), 0).unwrap();
     }
     Limit::OpenFiles.set(64);
     batch.commit().unwrap();

@@ -29,7 +29,8 @@ pub(in crate::raft) struct Checkpoint<'a> {
 
 /// A checkpoint that any thread can save later. It compacts nothing, because raft's log must not
 /// change during a call of raft.
-pub(in crate::raft) struct OwnedCheckpoint {
+#[derive(Debug)]
+pub struct OwnedCheckpoint {
     pub(in crate::raft) storage: GroupStorage,
     pub(in crate::raft) index: u64,
     pub(in crate::raft) members: ConfState,
@@ -39,6 +40,15 @@ pub(in crate::raft) struct OwnedCheckpoint {
 }
 
 impl OwnedCheckpoint {
+    /// Saves checkpoints of one log with shared syncs, as its snapshot thread does. A simulation
+    /// calls this at a time of its own choice.
+    ///
+    /// # Errors
+    /// The first error of a checkpoint. The others may have been saved.
+    pub fn save_together(checkpoints: &[OwnedCheckpoint]) -> Result<()> {
+        save_all(&checkpoints.iter().map(OwnedCheckpoint::borrow).collect::<Vec<_>>())
+    }
+
     pub(in crate::raft) fn borrow(&self) -> Checkpoint<'_> {
         Checkpoint {
             storage: &self.storage,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use raft::eraftpb::ConfState;
 use raft::{Config, Storage as _};
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
-use seawall::raft::{CheckpointBatch, Error, Work};
+use seawall::raft::{Error, Work};
+use seawall_test_support::raft::checkpoint_batch::CheckpointBatch;
 use seawall_test_support::raft::conf;
 
 use super::member::{Member, after_a_split, exchange};
@@ -38,9 +39,7 @@ fn a_checkpoint_that_has_failed_is_asked_for_again() {
             leader.ready_loop.checkpoint(&leader.raw, 3, b"a", 0).unwrap_err();
         },
         |leader, _| drop(leader.ready_loop.snapshot_sink(3).unwrap()),
-        |leader, _| {
-            leader.ready_loop.checkpoint_in(&mut CheckpointBatch::new(), 3, b"a".to_vec(), 0).unwrap()
-        },
+        |leader, _| CheckpointBatch::new().add(&mut leader.ready_loop, 3, b"a".to_vec(), 0).unwrap(),
     ];
     for fail in failures {
         let disk = SimDisk::new();

@@ -6,9 +6,8 @@ use raft::eraftpb::{ConfChangeType, ConfState, MessageType};
 use raft::{Config, RawNode};
 use seawall::Options;
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{
-    CheckpointBatch, Error, GroupHandler, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work,
-};
+use seawall::raft::{Error, GroupHandler, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work};
+use seawall_test_support::raft::checkpoint_batch::CheckpointBatch;
 use seawall_test_support::raft::{conf, snapshot};
 use seawall_test_support::raw_records;
 
@@ -63,7 +62,7 @@ impl GroupHandler for Batching {
             return Ok(());
         };
         self.count += 1;
-        member.ready_loop.checkpoint_in(&mut self.checkpoints, index, member.state.clone(), 0)
+        self.checkpoints.add(&mut member.ready_loop, index, member.state.clone(), 0)
     }
 
     fn snapshot(&mut self, _: &mut Member) -> Option<Vec<u8>> {
@@ -189,7 +188,7 @@ fn a_crash_leaves_each_snapshot_of_a_batch_whole_or_absent() {
     let mut batch = CheckpointBatch::new();
     for member in &mut members {
         member.lead();
-        member.ready_loop.checkpoint_in(&mut batch, 1, b"state".to_vec(), 0).unwrap();
+        batch.add(&mut member.ready_loop, 1, b"state".to_vec(), 0).unwrap();
     }
     disk.keep_history();
     batch.commit().unwrap();

@@ -15,11 +15,10 @@ use raft::{Config, RawNode};
 use seawall::Options;
 use seawall::io::Disk;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
-use seawall::raft::{
-    CheckpointBatch, Error, GroupFailure, GroupHandler, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work,
-};
+use seawall::raft::{Error, GroupFailure, GroupHandler, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work};
 use seawall_test_support::gated_disk::{DEADLINE, HangingDisk};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
+use seawall_test_support::raft::checkpoint_batch::CheckpointBatch;
 use seawall_test_support::raft::{conf, snapshot};
 
 use super::member::{Member, Wakes, from_leader};
@@ -272,7 +271,7 @@ fn a_failed_apply_stops_the_loop() {
     let Member { raw, ready_loop, .. } = &mut members[0];
     ready_loop.propose(raw, vec![], b"x".to_vec()).unwrap_err();
     ready_loop.checkpoint(raw, 2, b"", 0).unwrap_err();
-    ready_loop.checkpoint_in(&mut CheckpointBatch::new(), 2, vec![], 0).unwrap_err();
+    CheckpointBatch::new().add(ready_loop, 2, vec![], 0).unwrap_err();
     ready_loop.snapshot_sink(2).unwrap_err();
 }
 

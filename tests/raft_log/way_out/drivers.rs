@@ -11,9 +11,10 @@ use seawall::Options;
 use seawall::io::Disk;
 use seawall::io::sim::Rng;
 use seawall::raft::{
-    CheckpointBatch, Error, GroupStorage, Node, NodeConfig, NodeError, Provided, RaftLog, RaftOptions,
-    ReadyLoop, Recovered, SafeStorage, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Space,
+    Error, GroupStorage, Node, NodeConfig, NodeError, Provided, RaftLog, RaftOptions, ReadyLoop, Recovered,
+    SafeStorage, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Space,
 };
+use seawall_test_support::raft::checkpoint_batch::CheckpointBatch;
 use seawall_test_support::raft::{conf, entry, hard, store_commit};
 use seawall_test_support::search::seeds;
 use seawall_test_support::way_out::{Append, Application, Refused, drop_one_by_one, pick, refused, run_seed};
@@ -326,7 +327,7 @@ impl Members {
             if (unlikely <= 3 || is_last)
                 && let Ok(Checkpoint { index, state, keep }) = self.apply(group, items.end)
             {
-                self.ready_loop(group).driver.checkpoint_in(&mut batch, index, state, keep).unwrap();
+                batch.add(&mut self.ready_loop(group).driver, index, state, keep).unwrap();
             }
         }
         drop(batch.commit().map_err(of_store));

@@ -8,9 +8,8 @@ use raft::{Config, RawNode};
 use seawall::Options;
 use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
-use seawall::raft::{
-    CheckpointBatch, Node, NodeConfig, RaftLog, RaftOptions, ReadyLoop, Result, SafeStorage, SnapshotPolicy,
-};
+use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions, ReadyLoop, Result, SafeStorage, SnapshotPolicy};
+use seawall_test_support::raft::checkpoint_batch::CheckpointBatch;
 use seawall_test_support::raft::{conf, entry, hard, store_commit};
 use seawall_test_support::way_out::{Append, Application as _};
 
@@ -103,7 +102,7 @@ fn checkpoints_that_keep_fewer_and_fewer_entries_leave_a_way_out() {
     let index = ready_loop.applied();
     for keep in (1..index).rev() {
         let mut batch = CheckpointBatch::new();
-        ready_loop.checkpoint_in(&mut batch, index, vec![1; 100], keep).unwrap();
+        batch.add(&mut ready_loop, index, vec![1; 100], keep).unwrap();
         batch.commit().unwrap();
         while ready_loop.next(&mut raw).unwrap().is_some() {}
     }
@@ -269,7 +268,8 @@ fn a_batch_of_checkpoints_that_keep_entries_frees_a_full_disk() {
     for _ in 0..4 {
         let mut batch = CheckpointBatch::new();
         for (_, ready_loop) in &mut members {
-            ready_loop.checkpoint_in(&mut batch, ready_loop.applied(), vec![1; 3800], 1).unwrap();
+            let index = ready_loop.applied();
+            batch.add(ready_loop, index, vec![1; 3800], 1).unwrap();
         }
         batch.commit().unwrap_or_else(|refused| assert!(refused.is_full(), "{refused}"));
         for (raw, ready_loop) in &mut members {

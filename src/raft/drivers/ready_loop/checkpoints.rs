@@ -1,7 +1,5 @@
 //! The calls with which an application answers [`Work::Checkpoint`](super::Work::Checkpoint).
 
-use std::fmt;
-
 use ::raft::RawNode;
 use ::raft::eraftpb::ConfState;
 
@@ -10,41 +8,6 @@ use super::snapshots::outgoing::Compaction;
 use crate::Flush;
 use crate::raft::store::checkpoint::{Checkpoint, OwnedCheckpoint, save_all};
 use crate::raft::{Error, Result, SafeStorage, SnapshotPolicy, SnapshotSink};
-
-/// Checkpoints of many groups that share their syncs. [`ReadyLoop::checkpoint_in`] adds one.
-#[derive(Default)]
-#[must_use = "no checkpoint is saved before `commit`"]
-pub struct CheckpointBatch {
-    checkpoints: Vec<OwnedCheckpoint>,
-}
-
-impl fmt::Debug for CheckpointBatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CheckpointBatch").field("checkpoints", &self.checkpoints.len()).finish()
-    }
-}
-
-impl CheckpointBatch {
-    /// An empty batch.
-    pub fn new() -> CheckpointBatch {
-        CheckpointBatch::default()
-    }
-
-    /// Saves the snapshots, and waits until they are durable. Any thread can do that. Each loop
-    /// then compacts its log at its next call.
-    ///
-    /// Each file has its own fsync. All share one sync of their directory, and one of the log.
-    ///
-    /// # Errors
-    /// The first error of a checkpoint, as for `GroupStorage::checkpoint`. The others may have
-    /// been saved. Each loop continues, and asks again for a checkpoint that has failed.
-    pub fn commit(self) -> Result<()> {
-        let by_log = self.checkpoints.chunk_by(|a, b| a.storage.shared().is_same(b.storage.shared()));
-        let outcomes =
-            by_log.map(|added| save_all(&added.iter().map(OwnedCheckpoint::borrow).collect::<Vec<_>>()));
-        outcomes.fold(Ok(()), Result::and)
-    }
-}
 
 /// Checkpoints.
 impl ReadyLoop {
@@ -105,26 +68,13 @@ impl ReadyLoop {
         self.writer.purge_without_threads()
     }
 
-    /// Like [`ReadyLoop::checkpoint`], but adds the checkpoint to a batch, in which those of many
-    /// groups share their syncs. If the batch is dropped, the loop asks again.
-    ///
-    /// # Errors
-    /// [`Error::SnapshotBeyondApplied`] for an index that was not handed out;
-    /// [`Error::SnapshotsOnDemand`]. The loop continues after an error.
-    pub fn checkpoint_in(
-        &mut self,
-        batch: &mut CheckpointBatch,
-        index: u64,
-        data: Vec<u8>,
-        keep: u64,
-    ) -> Result<()> {
-        batch.checkpoints.extend(self.begin_checkpoint(index, data, keep)?);
-        Ok(())
-    }
-
     /// A checkpoint for another thread to save. The loop compacts for it once it is saved. `None`
     /// if no snapshot is needed at this index.
-    pub(super) fn begin_checkpoint(
+    ///
+    /// # Errors
+    /// [`Error::SnapshotBeyondApplied`], [`Error::SnapshotsOnDemand`].
+    #[doc(hidden)]
+    pub fn begin_checkpoint(
         &mut self,
         index: u64,
         data: Vec<u8>,
@@ -241,8 +191,8 @@ impl ReadyLoop {
         point
     }
 
-    /// Compacts for a checkpoint that a batch has saved, or whose entries no receiver needs any
-    /// more. An idle group would otherwise keep them until its next checkpoint.
+    /// Compacts for a checkpoint that another thread has saved, or whose entries no receiver needs
+    /// any more. An idle group would otherwise keep them until its next checkpoint.
     pub(super) fn compact_if_due(&mut self, raw: &RawNode<SafeStorage>) -> Result<()> {
         let saved = self.writer.storage().checkpoint_index();
         let newly_saved = self.unsaved.extract_if(.., |compaction| compaction.index <= saved).last();

@@ -55,7 +55,6 @@ use crate::raft::store::snapshot_thread::PendingFile;
 use crate::raft::store::storage::Face;
 use crate::raft::{Error, Result, SafeStorage};
 
-pub use self::checkpoints::CheckpointBatch;
 pub use self::input::refusal::Refusal;
 pub use self::many_groups::{GroupFailure, GroupHandler};
 pub use self::members::ChangeOutcome;

@@ -1,4 +1,5 @@
 //! Fixtures and helpers for the tests of the Raft layer.
+pub mod checkpoint_batch;
 pub mod model;
 pub mod space_monitor;
 

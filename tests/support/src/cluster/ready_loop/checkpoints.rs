@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use raft::{ProgressState, StateRole};
-use seawall::raft::{CheckpointBatch, Error, Recovered, Result, SnapshotSink, Work};
+use seawall::raft::{Error, Recovered, Result, SnapshotSink, Work};
 
 use super::LoopDriver;
 use super::member::Parts;
@@ -11,6 +11,7 @@ use super::requests::Situation;
 use crate::cluster::driver::{Driver as _, Handout};
 use crate::cluster::events::Kind;
 use crate::cluster::plan::{Style, pick};
+use crate::raft::checkpoint_batch::CheckpointBatch;
 
 /// A checkpoint that another thread is saving.
 #[allow(clippy::large_enum_variant)] // there are only a few
@@ -62,7 +63,7 @@ impl LoopDriver {
             return self.note(outcome);
         } else if way == 1 {
             let mut batch = CheckpointBatch::new();
-            let outcome = ready_loop.checkpoint_in(&mut batch, index, data, keep);
+            let outcome = batch.add(ready_loop, index, data, keep);
             self.unfinished = Some(Unfinished::Batch(batch));
             return self.note(outcome);
         } else {
