@@ -117,7 +117,7 @@ impl<'a> Planner<'a> {
 
     pub(super) fn plan(&mut self, stream: &Stream, keep: Keep) -> Result<Plan> {
         let group = stream.group();
-        let by_size = keep.bytes.map_or(Ok(0), |bytes| group.find_size_with(&mut self.sizes, bytes))?;
+        let by_size = keep.bytes.map_or(Ok(0), |bytes| group.find_size(&mut self.sizes, bytes))?;
         let (first, marks) = match keep.time {
             Some(period) => self.by_time(stream, period, by_size)?,
             None => (by_size, None),

@@ -69,7 +69,6 @@ use crate::wal::segment::{Record, Segment, SegmentReader, Summary};
 /// | [`write`](Wal::write) | until it is in the page cache | survives a process crash, but not yet a power failure | data whose newest part may be lost |
 /// | [`try_submit`](Wal::try_submit) | never: returns the batch instead | no: wait on the ticket | event loops |
 /// | [`submit_async`](Wal::submit_async) | never: the future waits | no: await the ticket | async tasks, on any executor |
-/// | [`submit_from_reserve`](Wal::submit_from_reserve) | like `submit` | no: wait on the ticket | records that let you free space on a full disk |
 ///
 /// # Processes
 ///
@@ -268,18 +267,6 @@ impl Wal {
         Submitter::new(&self.log.pipeline)
     }
 
-    /// Like [`Wal::submit`], for batches that let the caller free space. They do not queue behind
-    /// ordinary writes, and on a full disk they may use the reserve, a file that the log sets aside
-    /// for this purpose. Do not use it for other writes, or the reserve will be gone when it is
-    /// needed. The log recreates the reserve as soon as there is disk space. A batch that is larger
-    /// than a segment never uses the reserve.
-    ///
-    /// # Errors
-    /// As [`Wal::commit`].
-    pub fn submit_from_reserve(&self, batch: impl AsRef<Batch>) -> Result<Ticket> {
-        self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new().use_reserve(true))
-    }
-
     /// A number that changes whenever the log may have lost acknowledged records; 0 if it never
     /// has.
     pub(crate) fn history(&self) -> u64 {
@@ -311,7 +298,7 @@ impl Wal {
         admit: impl FnMut() -> Result<(), E>,
         place: impl FnOnce(&Placement),
     ) -> Result<Ticket, E> {
-        Wait::block(|wait| self.submit_waiting(batch, options, wait, admit, place))
+        Wait::block(|wait| self.submit_waiting(batch.as_ref(), options, wait, admit, place, |()| {}))
     }
 
     /// Like [`Wal::submit_with`], with a choice of how to handle backpressure. Returns `None`,
@@ -319,24 +306,14 @@ impl Wal {
     /// blocking caller flushes by itself; for the others, [`Flush::ByCaller`](crate::Flush) means
     /// [`Flush::Now`](crate::Flush).
     ///
+    /// `notify` receives the result of `place` as soon as the lock is released, before the calling
+    /// thread writes the batch or prepares a segment.
+    ///
     /// # Errors
     /// As [`Wal::submit_with`].
     #[doc(hidden)]
-    pub fn submit_waiting<E: From<Error>>(
-        &self,
-        batch: impl AsRef<Batch>,
-        options: SubmitOptions,
-        wait: Wait<'_, '_>,
-        admit: impl FnMut() -> Result<(), E>,
-        place: impl FnOnce(&Placement),
-    ) -> Result<Option<Ticket>, E> {
-        self.submit_notifying(batch.as_ref(), options, wait, admit, place, |()| {})
-    }
-
-    /// Like [`Wal::submit_waiting`]. `notify` receives the result of `place` as soon as the lock is
-    /// released, before the calling thread writes the batch or prepares a segment.
     #[inline]
-    pub(crate) fn submit_notifying<T, E: From<Error>>(
+    pub fn submit_waiting<T, E: From<Error>>(
         &self,
         batch: &Batch,
         options: SubmitOptions,

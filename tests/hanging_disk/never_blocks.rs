@@ -13,6 +13,7 @@ use seawall::groups::{EntryKind, GroupLog, GroupOptions, WriteBatch};
 use seawall::io::RealDisk;
 use seawall::{Batch, Error, Flush, Options, SubmitOptions, Ticket, TrySubmitError, Wait, Wal};
 use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk, quick_dir};
+use seawall_test_support::raw_records;
 
 /// The limit on staged bytes.
 const STAGED: u64 = 16 << 10;
@@ -123,7 +124,7 @@ fn fill(wal: &Wal, next: &mut u32) -> Vec<Ticket> {
                 *next += 1;
             }
             Err(e) => {
-                assert!(e.would_block(), "{e}");
+                assert!(matches!(e, TrySubmitError::WouldBlock(_)), "{e}");
                 assert_eq!(e.into_batch().size_in_log(), one(*next).size_in_log());
                 return tickets;
             }
@@ -162,7 +163,7 @@ fn during_stalled_sync_or_write() {
                 assert!(poll(submitting, wakes).is_pending());
                 assert!(poll(submitting, wakes).is_pending(), "the second poll, too");
             }
-            assert!(log.try_submit(one(0)).unwrap_err().would_block());
+            assert!(matches!(log.try_submit(one(0)), Err(TrySubmitError::WouldBlock(_))));
             (waiting, wake_counters)
         });
         next += 5;
@@ -297,7 +298,8 @@ fn backpressure_flushes_deferred_batches() {
                 let batch = one(n);
                 let mut submitting = std::future::poll_fn(|cx| {
                     let wait = Wait::Task(&mut submitter, cx);
-                    let submitted = log.submit_waiting(&batch, how, wait, || Ok::<_, Error>(()), |_| {});
+                    let submitted =
+                        log.submit_waiting(&batch, how, wait, || Ok::<_, Error>(()), |_| {}, |()| {});
                     submitted.transpose().map_or(Poll::Pending, Poll::Ready)
                 });
                 drop(finish(&mut submitting).unwrap());
@@ -329,7 +331,10 @@ fn wait_queue_is_fifo() {
     let mut second = wal.submit_async(one(2));
     assert!(poll(&mut first, &wake_counters[0]).is_pending());
     assert!(poll(&mut second, &wake_counters[1]).is_pending(), "it would fit, but is not first");
-    assert!(wal.try_submit(one(3)).unwrap_err().would_block(), "it would fit, but others wait");
+    assert!(
+        matches!(wal.try_submit(one(3)), Err(TrySubmitError::WouldBlock(_))),
+        "it would fit, but others wait"
+    );
     drop(first);
     until(|| wake_counters[1].woken() > 0);
     let second = finish(&mut second).unwrap();
@@ -374,7 +379,7 @@ fn mixed_submitters_keep_order() {
                             _ => match wal.try_submit(one(number)) {
                                 Ok(ticket) => ticket,
                                 Err(e) => {
-                                    assert!(e.would_block());
+                                    assert!(matches!(e, TrySubmitError::WouldBlock(_)));
                                     refused.fetch_add(1, Ordering::Relaxed);
                                     std::thread::yield_now();
                                     continue;
@@ -490,7 +495,7 @@ fn reserve_submit_bypasses_backpressure() {
         until(|| log.stats().staged_bytes == 0);
         fill(&log, &mut 1);
         assert!(!first.is_durable());
-        log.submit_from_reserve(one(0)).unwrap()
+        raw_records::submit_from_reserve(&log, &one(0)).unwrap()
     });
     gate_guard.0.open();
     frees.wait().unwrap();
@@ -518,7 +523,7 @@ fn group_log_submits() {
             }
         }
     });
-    assert!(refused.would_block());
+    assert!(matches!(refused, TrySubmitError::WouldBlock(_)));
     let group = log.group(1).unwrap();
     let end = group.indexes().unwrap().end;
     assert_eq!(end, tickets.len() as u64, "a refused batch must not be visible");
@@ -538,7 +543,7 @@ fn group_log_submits() {
     let second = entry(&log);
     drop(log.try_submit(first).unwrap());
     let refused = log.try_submit(second).unwrap_err();
-    assert!(!refused.would_block(), "{refused}");
+    assert!(!matches!(refused, TrySubmitError::WouldBlock(_)), "{refused}");
     assert!(!refused.into_batch().is_empty());
 }
 
@@ -547,7 +552,6 @@ mod raft {
     use super::*;
     use ::raft::eraftpb::{ConfState, Entry, Message, MessageType};
     use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions, drive_all_async};
-    use seawall_test_support::raw_records;
 
     fn open(disk: Arc<HangingDisk>) -> RaftLog {
         let log = RaftOptions::new().first_start(true).node_id(1).wal(options()).open_on(disk).unwrap();
@@ -578,7 +582,7 @@ mod raft {
         batch.append(1, &[entry]).unwrap();
         let other = log.clone();
         let refused = with_timeout(move || other.try_submit(batch).map_err(Box::new)).unwrap_err();
-        assert!(refused.would_block());
+        assert!(matches!(refused, TrySubmitError::WouldBlock(_)));
         let wakes = Arc::new(WakeCounter::default());
         let mut submitting = log.submit_async(refused.into_batch());
         assert!(poll(&mut submitting, &wakes).is_pending());

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Batch, Condition, DiskCall, Error, Health, Observer, Options, Wal};
 use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk};
+use seawall_test_support::raw_records;
 
 /// The stall threshold, long enough for a busy machine.
 const SLOW: Duration = Duration::from_millis(150);
@@ -492,7 +493,7 @@ fn w15_health_reports_full_disk() {
     }
     assert!(!wal.health().is_stuck(Duration::ZERO), "a full disk fails writes instead of stalling them");
     // Writes from the reserve still work, and do not clear the condition.
-    wal.submit_from_reserve(one(b"frees room")).unwrap().wait().unwrap();
+    raw_records::submit_from_reserve(&wal, &one(b"frees room")).unwrap().wait().unwrap();
     assert!(matches!(wal.health().condition(), Condition::Full(_)));
     disk.set_space(None);
     assert!(matches!(wal.health().condition(), Condition::Full(_)), "no preallocation was retried yet");

@@ -13,6 +13,7 @@ use seawall::repair::{Choice, Plan, undo};
 use seawall::{Batch, Error, LogView, Lsn, Options, Wal, verify};
 use seawall_test_support::copy::copy_log;
 use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk, quick_dir};
+use seawall_test_support::raw_records;
 use seawall_test_support::search::sized;
 
 /// The failover timeout. High enough that only the gate causes a stall, even on a busy machine.
@@ -1216,7 +1217,7 @@ fn lost_superblock_on_full_primary_is_not_an_empty_log() {
     let until_full = || while wal.append([1; 3000]).is_ok() {};
     until_full();
     while wal.stats().reserve_bytes > 0 {
-        wal.submit_from_reserve(batch(&[2; 3000])).unwrap().wait().unwrap();
+        raw_records::submit_from_reserve(&wal, &batch(&[2; 3000])).unwrap().wait().unwrap();
     }
     until_full();
     assert_eq!(wal.stats().reserve_bytes, 0);

@@ -85,7 +85,6 @@ fn w13_inherited_handle_refuses_every_call() {
         refused(wal.append(b"over the parent's record"));
         refused(wal.commit(Batch::new()));
         refused(wal.submit(Batch::new()).map(drop));
-        refused(wal.submit_from_reserve(Batch::new()).map(drop));
         refused(wal.read(lsn).map(drop));
         refused(wal.read(last).map(drop));
         refused(wal.release(last));
@@ -103,7 +102,6 @@ fn w13_inherited_handle_refuses_every_call() {
         refused(follow.next().unwrap().map(drop));
         refused(capture.copy_to(Options::new().disk(Path::new("/tmp")).unwrap()).map(drop));
         refused(unfinished.finish().map(drop));
-        refused(ticket.try_wait().map(drop));
         match Pin::new(&mut ticket).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(outcome) => refused(outcome),
             Poll::Pending => panic!("a ticket of another process is pending"),

@@ -114,7 +114,6 @@ fn the_wal_below_groups_refuses_appends_releases_and_checkpoints() {
             wal.commit(&batch).unwrap_err(),
             wal.submit(&batch).unwrap_err(),
             wal.write(&batch).unwrap_err(),
-            wal.submit_from_reserve(&batch).unwrap_err(),
             runtime.block_on(wal.submit_async(&batch)).unwrap_err(),
             match wal.try_submit(&batch) {
                 Err(TrySubmitError::Failed { error, .. }) => error,

@@ -110,7 +110,7 @@ fn empty_group() {
     node.create(7);
     let from = start(&node.group(7), 0, 0);
     assert_eq!((from.applied, from.replayed.clone(), from.conf_changes.len()), (0, 1..1, 0));
-    assert!(!from.includes_change(1));
+    assert_eq!(from.conf_state_index, 0);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn returns_conf_changes_not_yet_stored() {
     assert_eq!(learners(&group, &from), [8, 9]);
     let from = start(&group, 0, 0);
     assert_eq!(indexes(&from), []);
-    assert!(from.includes_change(2) && !from.includes_change(4));
+    assert!((2..4).contains(&from.conf_state_index));
 }
 
 #[test]

@@ -217,13 +217,12 @@ fn batch_with_other_codec_is_refused() {
         batch.push(SECRET);
         batch
     };
-    for batch in [one(Batch::new()), one(Batch::with_capacity(100)), one(same_number.batch())] {
+    for batch in [one(Batch::new()), one(same_number.batch())] {
         let end = log.next_lsn();
         let e = log.submit(&batch).unwrap_err();
         assert!(matches!(&e, Error::CodecMismatch { log: Some(_), .. }), "{e}");
         assert!(e.to_string().contains("Wal::batch"), "{e}");
         assert!(matches!(log.commit(&batch), Err(Error::CodecMismatch { .. })));
-        assert!(matches!(log.submit_from_reserve(&batch), Err(Error::CodecMismatch { .. })));
         assert_eq!(log.next_lsn(), end);
     }
     // An empty batch is accepted by any log.

@@ -68,19 +68,19 @@ fn entries_are_recent_until_footer_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let log = log(&dir);
     let group = log.create_group(1, None).unwrap();
-    assert!(!group.is_recent(0).unwrap(), "it has no entry");
+    assert!(!group.are_recent(0..1).unwrap(), "it has no entry");
     for index in 0..300 {
         let mut batch = log.batch();
         batch.append(1, index).unwrap().push(1, EntryKind::ZERO, &[&[7; 1000]]).unwrap();
         log.commit(batch).unwrap();
-        assert!(group.is_recent(index).unwrap());
+        assert!(group.are_recent(index..index + 1).unwrap());
     }
     let since = Instant::now();
-    while group.is_recent(0).unwrap() {
+    while group.are_recent(0..1).unwrap() {
         assert!(since.elapsed() < Duration::from_secs(30), "the first segment never got its footer");
         std::thread::sleep(Duration::from_millis(5));
     }
-    assert!(!group.is_recent(300).unwrap());
+    assert!(!group.are_recent(300..301).unwrap());
 }
 
 #[test]

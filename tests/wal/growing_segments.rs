@@ -96,7 +96,7 @@ fn large_first_batch() {
             "try" => loop {
                 match wal.try_submit(&batch) {
                     Ok(ticket) => break ticket.wait().unwrap().first,
-                    Err(e) => assert!(e.would_block(), "{e}"),
+                    Err(e) => assert!(matches!(e, seawall::TrySubmitError::WouldBlock(_)), "{e}"),
                 }
                 std::thread::sleep(Duration::from_millis(1));
             },

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::io::{Failover, Pair};
 use seawall::{Batch, Compression, Error, Options, Wal};
+use seawall_test_support::raw_records;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -91,11 +92,11 @@ fn every_way_to_submit_takes_an_oversized_batch() {
     let batch = batch_of(&wal, 3 * SEGMENT);
     wal.commit(&batch).unwrap();
     drop(wal.submit(&batch).unwrap());
-    drop(wal.submit_from_reserve(&batch).unwrap());
+    drop(raw_records::submit_from_reserve(&wal, &batch).unwrap());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     drop(runtime.block_on(wal.submit_async(&batch)).unwrap());
     while let Err(e) = wal.try_submit(&batch) {
-        assert!(e.would_block(), "{e}");
+        assert!(matches!(e, seawall::TrySubmitError::WouldBlock(_)), "{e}");
         std::thread::sleep(Duration::from_millis(1));
     }
     drop(wal.write(&batch).unwrap());
@@ -160,7 +161,7 @@ fn the_segment_of_an_abandoned_batch_is_deleted() {
         let options = small_segments().threads(false);
         let mut wal = open(&options, &disk);
         wal.append(b"small").unwrap();
-        assert!(wal.try_submit(batch_of(&wal, MIB)).unwrap_err().would_block());
+        assert!(matches!(wal.try_submit(batch_of(&wal, MIB)), Err(seawall::TrySubmitError::WouldBlock(_))));
         wal.append(b"small").unwrap();
         assert_eq!(oversized_files(&disk), 1);
         if is_killed {
@@ -185,7 +186,7 @@ fn a_disk_without_space_for_the_batch_takes_smaller_ones() {
         for _ in 0..3 {
             let refused = wal.commit(&large).unwrap_err();
             assert!(refused.is_full() && refused.to_string().contains("needs 1081344 bytes"), "{refused}");
-            assert!(wal.submit_from_reserve(&large).unwrap_err().is_full());
+            assert!(raw_records::submit_from_reserve(&wal, &large).unwrap_err().is_full());
             assert!(wal.health().full.is_none());
             assert_eq!(oversized_files(&disk), 0);
             for _ in 0..3 {
@@ -195,7 +196,7 @@ fn a_disk_without_space_for_the_batch_takes_smaller_ones() {
         if threads {
             let begun = Instant::now();
             // Other callers in between do not keep the error from this one.
-            while wal.try_submit(&large).unwrap_err().would_block() {
+            while let seawall::TrySubmitError::WouldBlock(_) = wal.try_submit(&large).unwrap_err() {
                 drop(wal.try_submit(Batch::new()));
                 assert!(begun.elapsed() < Duration::from_secs(60));
             }

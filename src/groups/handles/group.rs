@@ -218,18 +218,10 @@ impl Group {
         })
     }
 
-    /// Whether the entry's segment has no footer yet, so that reading it will probably hit the page
-    /// cache. Callers can use this to hand cold reads to another thread. `false` if the entry does
-    /// not exist.
-    ///
-    /// # Errors
-    /// [`Error::NoSuchGroup`].
-    pub fn is_recent(&self, index: u64) -> Result<bool> {
-        self.are_recent(index..index.saturating_add(1))
-    }
-
-    /// Whether [`Group::is_recent`] holds for every entry in `range`. Checking the first is not
-    /// enough, because it may have been relocated while later ones were not.
+    /// Whether every entry in `range` exists, and is in a segment that has no footer yet, so that
+    /// reading it will probably hit the page cache. Callers can use this to hand cold reads to
+    /// another thread. Checking the first entry is not enough, because it may have been relocated
+    /// while later ones were not.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].

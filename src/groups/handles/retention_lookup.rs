@@ -58,16 +58,7 @@ impl Group {
 
     /// The first index of the shortest suffix that occupies at least `bytes` in the log, rounded up
     /// by at most one segment. Returns the group's first index if the whole group is smaller.
-    ///
-    /// # Errors
-    /// [`Error::NoSuchGroup`].
-    pub fn find_size(&self, bytes: u64) -> Result<u64> {
-        drop(self.read()?);
-        self.find_size_with(&mut Sizes::of(self.wal()), bytes)
-    }
-
-    /// Like [`Group::find_size`], for many groups of one log in a row.
-    pub(crate) fn find_size_with(&self, sizes: &mut Sizes<'_>, bytes: u64) -> Result<u64> {
+    pub(crate) fn find_size(&self, sizes: &mut Sizes<'_>, bytes: u64) -> Result<u64> {
         // Ranges of entries whose size cannot be read count as empty, so that the caller retains
         // more.
         drop(sizes.of_group(self.contents(), Accuracy::Exact));

@@ -23,12 +23,6 @@ impl Submitting {
         let to_log = shared.store().wal.submitting(batch);
         Submitting { shared, flush, to_log }
     }
-
-    /// Cancels the submit and returns the batch, unless it has already been submitted.
-    #[must_use]
-    pub fn into_batch(self) -> Option<WriteBatch> {
-        self.to_log.into_batch()
-    }
 }
 
 impl Future for Submitting {

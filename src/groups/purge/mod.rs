@@ -133,15 +133,6 @@ pub struct PurgeReport {
     pub tombstones: Vec<StreamRange>,
 }
 
-impl PurgeReport {
-    /// Bytes relocated per byte appended since the log was opened.
-    #[must_use]
-    #[allow(clippy::cast_precision_loss)] // for display only
-    pub fn write_amplification(&self) -> f64 {
-        if self.total_appended == 0 { 0.0 } else { self.total_relocated as f64 / self.total_appended as f64 }
-    }
-}
-
 /// A group that prevents the oldest segment from being freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]

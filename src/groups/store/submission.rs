@@ -35,7 +35,7 @@ impl<'b> Submission<'b> {
         let place = |at: &Placement| self.place(at, lost, &mut grown);
         // Another thread may make the batch durable while this one is still busy with the disk.
         let notify = |awaited| self.wake(awaited);
-        let ticket = wal.submit_notifying(records, how, wait, || self.admit(), place, notify)?;
+        let ticket = wal.submit_waiting(records, how, wait, || self.admit(), place, notify)?;
         for group in grown {
             self.store.groups.measure_state(group, wal);
         }

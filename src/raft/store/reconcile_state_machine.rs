@@ -44,15 +44,6 @@ pub struct Start {
     pub conf_changes: Vec<Entry>,
 }
 
-impl Start {
-    /// Whether the ConfState that raft started with includes the configuration change at this
-    /// index.
-    #[must_use]
-    pub fn includes_change(&self, index: u64) -> bool {
-        index <= self.conf_state_index
-    }
-}
-
 impl GroupStorage {
     /// Prepares the start of raft for a state machine that contains everything up to the entry at
     /// `index` and `term`; `(0, 0)` if it is empty. Raises the stored commit index if the state

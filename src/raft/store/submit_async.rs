@@ -22,12 +22,6 @@ impl Submitting {
         let to_log = shared.wal().submitting(batch);
         Submitting { shared, to_log }
     }
-
-    /// Cancels the submission. Returns the batch, unless it was already submitted.
-    #[must_use]
-    pub fn into_batch(self) -> Option<WriteBatch> {
-        self.to_log.into_batch()
-    }
 }
 
 impl Future for Submitting {

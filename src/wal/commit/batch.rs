@@ -176,14 +176,6 @@ impl Batch {
         }
     }
 
-    /// Like [`Batch::new`], with capacity for `bytes` of payloads and headers.
-    #[must_use]
-    pub fn with_capacity(bytes: usize) -> Self {
-        let mut batch = Batch::new();
-        batch.body.reserve(bytes);
-        batch
-    }
-
     /// Lends this empty batch the thread's spare memory, which saves an allocation for each append.
     #[inline]
     pub(crate) fn with_scratch<T>(&mut self, use_batch: impl FnOnce(&mut Batch) -> T) -> T {

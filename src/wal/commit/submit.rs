@@ -59,10 +59,11 @@ impl SubmitOptions {
     }
 
     /// Sets whether the batch may use the reserve (disk space that the log sets aside) on a full
-    /// disk, like [`Wal::submit_from_reserve`](crate::Wal::submit_from_reserve). Only for
-    /// operations that free space.
+    /// disk. Such a batch does not queue behind ordinary writes. Only for operations that free
+    /// space, or the reserve will be gone when it is needed. A batch that is larger than a segment
+    /// never uses the reserve.
     #[must_use]
-    pub(crate) fn use_reserve(mut self, reserve: bool) -> Self {
+    pub fn use_reserve(mut self, reserve: bool) -> Self {
         self.reserve = reserve;
         self
     }
@@ -314,12 +315,6 @@ pub enum TrySubmitError<B, E = Error> {
 }
 
 impl<B, E> TrySubmitError<B, E> {
-    /// Whether the call was refused only because of backpressure.
-    #[must_use]
-    pub const fn would_block(&self) -> bool {
-        matches!(self, TrySubmitError::WouldBlock(_))
-    }
-
     /// Returns the batch.
     pub fn into_batch(self) -> B {
         match self {

@@ -86,21 +86,6 @@ impl Ticket {
         Ok(self.at.lsns())
     }
 
-    /// Whether the batch is durable, without blocking. Fails if it never will be.
-    ///
-    /// # Errors
-    /// As [`Ticket::wait`].
-    pub fn try_wait(&self) -> Result<bool> {
-        self.pipeline.opener.check()?;
-        if self.is_durable() {
-            return Ok(true);
-        }
-        match self.pipeline.state.lock().status().poison() {
-            Some(poison) if !self.is_durable() => Err(poison.clone()),
-            _ => Ok(self.is_durable()),
-        }
-    }
-
     /// Registers a completion callback. `done` receives the batch's LSNs once it is durable, or the
     /// error if it never will be.
     ///

@@ -67,7 +67,10 @@ fn new_groups_are_refused_while_the_reserve_cannot_grow_for_them() {
     let error = log.commit(creation(refused)).unwrap_err();
     assert!(error.is_full() && error.to_string().contains("grow"), "{error}");
     assert!(log.wal().health().full.is_some());
-    assert!(!log.try_submit(creation(refused)).unwrap_err().would_block());
+    assert!(!matches!(
+        log.try_submit(creation(refused)).unwrap_err(),
+        seawall::TrySubmitError::WouldBlock(_)
+    ));
     assert!(append(&log, 0, 100));
     disk.set_space(Some(SPACE));
     log.try_submit(creation(refused)).unwrap().wait().unwrap();

@@ -8,6 +8,7 @@ use seawall::groups::{GroupLog, GroupOptions};
 use seawall::io::Disk as _;
 use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
+use seawall_test_support::raw_records;
 
 use super::small_log::{
     SPACE, append, assert_way_out, create_groups, drop_entries, encrypted, full_of_groups, open, options,
@@ -106,7 +107,7 @@ fn only_small_batches_share_a_block_in_the_reserve() {
     let submit = |size: usize| {
         let mut batch = wal.batch();
         batch.push(vec![7; size]);
-        wal.submit_from_reserve(&batch).unwrap()
+        raw_records::submit_from_reserve(&wal, &batch).unwrap()
     };
     let tickets = [100, 100, 40_000, 100].map(submit);
     wal.sync().unwrap();

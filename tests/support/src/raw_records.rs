@@ -7,9 +7,13 @@ pub fn submit(wal: &Wal, batch: &Batch) -> Result<Ticket> {
     wal.submit_with(batch, SubmitOptions::new(), || Ok(()), |_| {})
 }
 
+pub fn submit_from_reserve(wal: &Wal, batch: &Batch) -> Result<Ticket> {
+    wal.submit_with(batch, SubmitOptions::new().use_reserve(true), || Ok(()), |_| {})
+}
+
 /// `None` under backpressure.
 pub fn try_submit(wal: &Wal, batch: &Batch) -> Result<Option<Ticket>> {
-    wal.submit_waiting(batch, SubmitOptions::new(), Wait::Never, || Ok(()), |_| {})
+    wal.submit_waiting(batch, SubmitOptions::new(), Wait::Never, || Ok(()), |_| {}, |()| {})
 }
 
 pub fn commit(wal: &Wal, batch: &Batch) -> Result<BatchLsns> {

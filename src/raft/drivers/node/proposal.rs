@@ -182,12 +182,6 @@ impl Proposal {
         (self.at.index, self.at.term)
     }
 
-    /// The time at which the proposal times out.
-    #[must_use]
-    pub fn deadline(&self) -> Instant {
-        self.deadline
-    }
-
     /// The outcome, if known.
     #[must_use]
     pub fn outcome(&self) -> Option<Result<Applied, ProposalError>> {

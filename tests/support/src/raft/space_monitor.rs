@@ -120,7 +120,7 @@ impl Watched {
     pub fn done(mut self, name: &str, amplification: f64) {
         self.since = self.segment;
         self.tick();
-        let written = self.last.write_amplification();
+        let written = self.last.total_relocated as f64 / self.last.total_appended.max(1) as f64;
         println!(
             "{name}: {} purges, appended {} KiB, live {} KiB, disk {} KiB, at most 2 x live + {:.2} segments, \
              {written:.2} bytes relocated for each appended",
