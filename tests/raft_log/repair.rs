@@ -131,10 +131,6 @@ fn dropped(plan: &DropPlan) -> Vec<u64> {
     plan.dropped().iter().map(|d| d.group).collect()
 }
 
-fn survivors(plan: &DropPlan) -> Vec<u64> {
-    plan.survivors().keys().copied().collect()
-}
-
 /// Plans and applies the repair, and returns the dropped groups.
 fn drop_groups(disk: &SimDisk) -> Vec<u64> {
     let plan = plan(disk).unwrap();
@@ -170,11 +166,11 @@ fn drops_affected_group_and_can_be_undone() {
     let disk = disk_of(&files);
     let plan = plan(&disk).unwrap();
     assert!(own(&disk) == own(&disk_of(&files)), "a plan changes nothing");
-    assert_eq!((dropped(&plan), survivors(&plan)), (vec![2], vec![1, 3, 4]));
+    assert_eq!(dropped(&plan), [2]);
     let lost: Vec<_> = plan.dropped()[0].entries.iter().map(|e| (e.first, e.last, e.term)).collect();
     assert_eq!(lost, [(10, 11, 2), (13, 13, 2)]);
     assert_eq!(plan.dropped()[0].snapshot, None);
-    assert_eq!((plan.problems().len(), plan.opens_as_it_is()), (3, true));
+    assert_eq!(plan.problems().len(), 3);
     let done = plan.apply(None).unwrap();
     assert!(done.undo_dir.is_some() && done.copied.iter().any(|n| n.starts_with("snapshots/")), "{done:?}");
     assert!(done.copied.contains(&damaged[0]), "{done:?}");
@@ -222,7 +218,6 @@ fn corrupt_dead_data_drops_nothing() {
         let disk = disk_of(&damaged);
         let plan = plan(&disk).unwrap_or_else(|e| panic!("{what}: {e}"));
         assert!(plan.is_empty() && !plan.problems().is_empty(), "{what}: {:?}", plan.dropped());
-        assert_eq!(survivors(&plan), [1, 2, 3, 4], "{what}");
         assert_eq!(plan.apply(None).unwrap().undo_dir, None, "{what}");
         assert!(own(&disk) == own(&disk_of(&damaged)), "{what}");
         check_survivors(&disk, &models, &[]);
@@ -407,7 +402,7 @@ fn unreadable_snapshot_drops_its_group() {
         assert_eq!(see_one(&log, 1).unwrap(), *models[&1], "{what}");
         drop(log);
         let plan = plan(&disk).unwrap();
-        assert_eq!((dropped(&plan), plan.opens_as_it_is()), (vec![2], true), "{what}");
+        assert_eq!(dropped(&plan), [2], "{what}");
         let lost = plan.dropped()[0].snapshot.unwrap();
         assert_eq!((lost.index, lost.term, plan.dropped()[0].entries.len()), (10, 2, 0), "{what}");
         assert!(plan.problems()[0].file.ends_with(&name), "{what}: {}", plan.problems()[0]);

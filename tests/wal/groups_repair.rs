@@ -112,7 +112,6 @@ fn drops_only_affected_group() {
     assert_eq!(plan.problems().len(), 3);
     let lost: Vec<_> = plan.dropped()[&2].iter().map(|l| (l.first, l.last, l.term)).collect();
     assert_eq!((plan.dropped().len(), lost), (1, vec![(7, 8, 0)]));
-    assert_eq!(plan.survivors().collect::<Vec<_>>(), [1, 3]);
     assert_eq!((plan.indexes(2), plan.indexes(1), plan.indexes(4)), (Some(0..24), Some(6..24), None));
     assert!(files_of(&disk) == files, "making a plan changes nothing");
 
@@ -194,12 +193,12 @@ fn stale_plan_and_wrong_owner_are_refused() {
 }
 
 #[test]
-fn a_copy_plan_repairs_any_segment_and_can_keep_the_corrupt_one() {
+fn a_copy_plan_repairs_any_segment() {
     let (whole, seen) = sample();
     let source = disk_of(&sample().0);
     let is_intact =
         |disk: &SimDisk| verify_on(&on(disk), &wal(), |_| {}).unwrap().verdict() == Verdict::Whole;
-    for (index, keeps_segments) in [(7, false), (7, true), (23, false)] {
+    for index in [7, 23] {
         let mut files = whole.clone();
         // No source has this purged entry, so only a purge removes its corrupt bytes.
         corrupt_entry(&mut files, 1, 3);
@@ -208,9 +207,8 @@ fn a_copy_plan_repairs_any_segment_and_can_keep_the_corrupt_one() {
         let plan = CopyPlan::of(&on(&disk), &on(&source), &wal()).unwrap();
         let wanted: Vec<_> = plan.entries().iter().map(|it| (it.group, it.at.index, it.problem)).collect();
         assert_eq!(wanted, [(2, index, None)]);
-        let plan = if keeps_segments { plan.keep_segments() } else { plan };
         plan.apply(None).unwrap();
-        assert_eq!(is_intact(&disk), !keeps_segments, "entry {index}");
+        assert!(is_intact(&disk), "entry {index}");
         assert_eq!(contents(&open(&disk)), seen);
     }
 }

@@ -106,17 +106,8 @@ impl Front {
         steps.drafts().iter().try_for_each(|draft| visit(draft.outline(), draft.found(steps.view()).contents))
     }
 
-    pub(crate) fn keep_segments(mut self) -> Front {
-        self.plan.get_mut().keep_segments();
-        self
-    }
-
     pub(crate) fn problems(&self) -> &[Corruption] {
         &self.problems
-    }
-
-    pub(crate) fn end_lsn(&self) -> Lsn {
-        self.findings.end
     }
 
     pub(crate) fn entries(&self) -> &[Wanted] {

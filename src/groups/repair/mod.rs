@@ -46,12 +46,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::types::error::{Error, Result};
+use crate::Options;
 use crate::error::Corruption;
 #[cfg(doc)]
 use crate::error::Error as LogError;
 use crate::io::Disk;
 use crate::repair::Repaired;
-use crate::{Lsn, Options};
 use front::Front;
 
 #[doc(hidden)]
@@ -88,12 +88,6 @@ impl CopyPlan {
     #[must_use]
     pub fn entries(&self) -> &[Wanted] {
         self.0.entries()
-    }
-
-    /// Leaves the corrupt segments in the log, instead of purging them.
-    #[must_use]
-    pub fn keep_segments(self) -> Self {
-        CopyPlan(self.0.keep_segments())
     }
 
     /// Performs the repair: saves undo copies, as [`DropPlan::apply`] does, and replaces the
@@ -153,12 +147,6 @@ impl DropPlan {
         self.indexes.get(&group).cloned()
     }
 
-    /// The end of the log. Dropping groups keeps the records after the corruption.
-    #[must_use]
-    pub fn end_lsn(&self) -> Lsn {
-        self.front.end_lsn()
-    }
-
     /// The corruption that was found.
     #[must_use]
     pub fn problems(&self) -> &[Corruption] {
@@ -169,11 +157,6 @@ impl DropPlan {
     #[must_use]
     pub fn dropped(&self) -> &BTreeMap<u64, Vec<LostEntries>> {
         &self.dropped
-    }
-
-    /// The groups that would be kept intact, ascending.
-    pub fn survivors(&self) -> impl Iterator<Item = u64> + '_ {
-        self.indexes.keys().copied().filter(|id| !self.dropped.contains_key(id))
     }
 
     /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new

@@ -156,12 +156,6 @@ impl RepairPlan {
         Ok(segments.into_size()?)
     }
 
-    /// Leaves the segments with corrupt bytes in the log. For [`Only::Copies`].
-    pub(super) fn keep_segments(&mut self) {
-        debug_assert!(!self.rewrites());
-        self.cleanup = Cleanup::None;
-    }
-
     /// The corruption in segments, in the superblock and in snapshots, and the tombstones.
     pub fn corruption(&self) -> impl Iterator<Item = &Corruption> {
         let of_groups = self.group_problems.iter().filter_map(|problem| match problem {

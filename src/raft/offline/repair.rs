@@ -25,11 +25,9 @@
 //! # }
 //! ```
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::repair_rules::rules_with_trusted_source;
-use crate::Lsn;
 #[cfg(doc)]
 use crate::error::Error as LogError;
 use crate::error::{Corruption, CorruptionReason};
@@ -76,13 +74,6 @@ impl CopyPlan {
         self.0.snapshots()
     }
 
-    /// Leaves the corrupt segments in the log instead of freeing them: see
-    /// [`groups::repair::CopyPlan::keep_segments`](crate::groups::repair::CopyPlan::keep_segments).
-    #[must_use]
-    pub fn keep_segments(self) -> Self {
-        CopyPlan(self.0.keep_segments())
-    }
-
     /// Performs the repair: see
     /// [`groups::repair::CopyPlan::apply`](crate::groups::repair::CopyPlan::apply).
     ///
@@ -98,7 +89,6 @@ impl CopyPlan {
 pub struct DropPlan {
     front: Front,
     dropped: Vec<Dropped>,
-    survivors: BTreeMap<u64, Recovered>,
 }
 
 /// A group that needs corrupt data. The whole group is dropped.
@@ -141,21 +131,18 @@ impl DropPlan {
     /// [`Error::Content`].
     pub fn of(disk: &Arc<dyn Disk>, options: &RaftOptions) -> Result<DropPlan> {
         let mut dropped = Vec::new();
-        let mut survivors = BTreeMap::new();
         let front = Front::of(disk, None, &options.below()?, rules)?;
         front.for_each_group::<Error>(|outline, contents| {
             let group = outline.group;
             validate_batch::verify_complete(group, contents)?;
-            let state = Recovered::of(contents);
-            if outline.kept.is_some() {
-                survivors.insert(group, state);
-            } else {
+            if outline.kept.is_none() {
+                let state = Recovered::of(contents);
                 let entries = outline.unreadable_runs();
                 dropped.push(Dropped { group, state, entries, snapshot: lost_snapshot(outline) });
             }
             Ok(())
         })?;
-        Ok(DropPlan { front, dropped, survivors })
+        Ok(DropPlan { front, dropped })
     }
 
     /// Whether no group would be dropped, because no live data is corrupt.
@@ -174,25 +161,6 @@ impl DropPlan {
     #[must_use]
     pub fn dropped(&self) -> &[Dropped] {
         &self.dropped
-    }
-
-    /// The groups that would be kept intact, with their state.
-    #[must_use]
-    pub fn survivors(&self) -> &BTreeMap<u64, Recovered> {
-        &self.survivors
-    }
-
-    /// Whether the log opens without repair, so that only reads of the corrupt parts fail. This is
-    /// always true when groups can be dropped individually.
-    #[must_use]
-    pub fn opens_as_it_is(&self) -> bool {
-        true
-    }
-
-    /// The end of the log. Dropping groups does not truncate the records after the corruption.
-    #[must_use]
-    pub fn end_lsn(&self) -> Lsn {
-        self.front.end_lsn()
     }
 
     /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new

@@ -189,12 +189,6 @@ impl RaftView {
         };
         Some((said, &[]))
     }
-
-    /// Whether this record is an entry that was rewritten so that its old segment can be released.
-    #[must_use]
-    pub fn is_relocated(record: &RecordHead) -> bool {
-        GroupView::is_relocated(record)
-    }
 }
 
 fn incomplete_group(e: &Error) -> Option<u64> {
