@@ -83,6 +83,7 @@ pub use inspect::verify::{
 };
 pub use inspect::view::LogView;
 pub use lsn::{BatchLsns, Label, Lsn, SegmentId, StreamRange};
+pub use wal::Wal;
 pub use wal::backup::BackupReport;
 pub use wal::codec::Codec;
 #[cfg(feature = "lz4")]
@@ -100,7 +101,7 @@ pub use wal::observe::stats::{Bucket, Histogram, Stats};
 pub use wal::options::{Compression, Options, TailPolicy};
 pub use wal::reader::{Follow, Iter, Reader};
 pub use wal::segment::{Record, RecordHead, SegmentReader};
-pub use wal::{SegmentInfo, Wal};
+pub use wal::segment_list::SegmentInfo;
 
 /// The version of the `metrics` crate to which Seawall reports. Install your recorder with this
 /// module's `set_global_recorder`: a recorder for another version, which would receive nothing,

@@ -171,6 +171,7 @@ pub struct UnfinishedBackup {
     lock: Box<dyn Lock>,
 }
 
+/// # Backups
 impl Wal {
     /// Backs up the log and your saved state into `dir`, which must be empty or missing. Every
     /// record that a replay needs is verified during the copy. Appends, reads and checkpoints

@@ -54,6 +54,7 @@ impl TimeIndex {
     }
 }
 
+/// # Finding records by time
 impl Wal {
     /// The first retained durable record written at or after `time`. Returns `None` if there is
     /// none, or if `time` is in the future. Reads only a few pages, regardless of the log's length.

@@ -20,6 +20,7 @@ use crate::wal::inner::durable_end;
 use crate::wal::reader::Iter;
 use crate::wal::recovery::RESTORED;
 
+/// # Checkpoints and replay
 impl Wal {
     /// Tells the log that your saved state includes the record at `lsn` and all earlier ones. The
     /// log stores that durably, and [releases](Wal::release) the records before it. From then on,

@@ -12,6 +12,7 @@ use crate::format::segment::parse_file_name;
 use crate::io::sync_names;
 use crate::lsn::SegmentId;
 
+/// # Encryption
 impl Wal {
     /// The encryption keys that the log's segments need. It syncs the log and reads all records.
     ///

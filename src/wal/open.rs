@@ -103,6 +103,7 @@ impl Options {
     }
 }
 
+/// # Opening and closing
 impl Wal {
     /// Opens the log in `dir` with the default options.
     ///
@@ -110,5 +111,15 @@ impl Wal {
     /// As [`Options::open`].
     pub fn open(dir: impl AsRef<Path>) -> Result<Self> {
         Options::new().open(dir)
+    }
+
+    /// Syncs all submitted batches, writes a final marker block (an empty block that proves the
+    /// previous one durable), and releases the directory lock. This closes all handles to the log.
+    ///
+    /// # Errors
+    /// [`Error::Poisoned`] when submitted batches could not be made durable. The log is closed
+    /// regardless.
+    pub fn close(&self) -> Result<()> {
+        self.log.close()
     }
 }

@@ -30,16 +30,21 @@ const LAYERS: &[&[&str]] = &[
 const PARTS_OF_WAL: &[&str] = &[
     "mod",
     "open",
+    "append",
     "backlog",
     "backup",
     "by_time",
     "checkpoint",
     "key_usage",
     "leftovers",
+    "read",
+    "release",
     "reserve",
+    "segment_list",
     "shrink",
     "split_block",
     "state_copy",
+    "status",
 ];
 
 /// The entry of `LAYERS` that a path from the crate root belongs to, and its level.

@@ -27,8 +27,8 @@ use crate::groups::table::GroupTable;
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::groups::types::error::Result;
 use crate::util::yielding::yielding;
-use crate::wal::SegmentLayout;
 use crate::wal::manager::ShrinkEpoch;
+use crate::wal::segment_list::SegmentLayout;
 use crate::{Batch, Label, Lsn, SegmentId, SegmentInfo, SegmentReader, Wal};
 
 /// Space usage of a log. See [`GroupLog::space`](crate::groups::GroupLog::space).

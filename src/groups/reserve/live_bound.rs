@@ -19,7 +19,7 @@ use crate::groups::summary::keys::KeyChange;
 use crate::groups::table::GroupTable;
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::groups::types::id_map::ById;
-use crate::wal::SegmentLayout;
+use crate::wal::segment_list::SegmentLayout;
 use crate::{Lsn, SegmentInfo, Wal};
 
 /// Bytes by the first LSN of their segment.

@@ -15,7 +15,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("ReleaseBeyondCheckpoint", "a release frees records that the replay needs",
         &[at("wal", &["checkpoints::a_release_never"])], &[
-        edit("src/wal/mod.rs", "self.needed_for_replay()", "Lsn::MAX"),
+        edit("src/wal/release.rs", "self.needed_for_replay()", "Lsn::MAX"),
     ]),
     mutant("BackupWithLaterCheckpoint", "a backup has a checkpoint from after the copy of the state",
         &[at("wal", &["checkpoints::a_backup_covers"])], &[
