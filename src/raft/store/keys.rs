@@ -18,6 +18,7 @@ pub(in crate::raft) const LOSS_CLAIMS: &[u8] = b"\xff\xffseawall/claims";
 /// The keys that are hidden from applications.
 const RESERVED: [&[u8]; 3] = [MEMBER_ID, MEMBER_HISTORY, LOSS_CLAIMS];
 
+/// # Keys
 impl RaftLog {
     /// The value of a key of a group, or of [`KeyScope::Log`]. It is read from memory, and includes
     /// batches that are submitted but not yet durable.

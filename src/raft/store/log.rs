@@ -35,10 +35,27 @@ const DECLARED_TOGETHER: usize = 1000;
 
 /// All Raft groups of one node, in one log.
 ///
-/// Everything is written through a [`WriteBatch`]: the Readys of any number of groups become
-/// durable together with one sync. Raft reads one group through a [`GroupStorage`].
+/// Most programs need only these calls, and [the crate's front page](crate) has an example:
 ///
-/// A clone is another handle on the same log.
+/// 1. [`RaftOptions::open`] opens the log. For a single group, [`RaftOptions::open_group`] also
+///    does the next step.
+/// 2. [`RaftLog::create_group`] creates a group, and [`RaftLog::group`] returns an existing one.
+/// 3. [`ReadyLoop::start`](crate::raft::ReadyLoop::start) starts raft on that [`GroupStorage`]. The
+///    loop then writes to the log, and frees its space.
+///
+/// Everything is written through a [`WriteBatch`]: the Readys of any number of groups become
+/// durable together with one sync. A clone is another handle on the same log.
+///
+/// | task | calls |
+/// |---|---|
+/// | [list and remove groups](#groups) | [`groups`](RaftLog::groups), [`remove_group`](RaftLog::remove_group) |
+/// | [write without a driver](#writing) | [`batch`](RaftLog::batch), [`commit`](RaftLog::commit), [`submit`](RaftLog::submit) |
+/// | [read your own keys](#keys) | [`get`](RaftLog::get), [`scan`](RaftLog::scan) |
+/// | [free and measure disk space](#disk-space) | [`purge`](RaftLog::purge), [`space`](RaftLog::space) |
+/// | [back up the log](#backups-and-lost-data) | [`backup`](RaftLog::backup) |
+/// | [monitor it](#monitoring) | [`Wal::health`] and [`Wal::stats`] of its [`wal`](RaftLog::wal) |
+/// | [change its encryption key](#encryption) | [`reencrypt`](RaftLog::reencrypt), [`key_usage`](RaftLog::key_usage) |
+/// | [find corruption early](#scrubbing) | [`scrub`](RaftLog::scrub) |
 #[derive(Clone)]
 pub struct RaftLog {
     shared: RaftShared,
@@ -53,6 +70,7 @@ impl fmt::Debug for RaftLog {
     }
 }
 
+/// # Opening and closing
 impl RaftLog {
     /// Opens the existing log in this directory with the default options.
     ///
@@ -68,6 +86,25 @@ impl RaftLog {
         self.wal().owner()
     }
 
+    /// Makes everything submitted durable and closes the log; later calls on any handle fail.
+    ///
+    /// # Errors
+    /// [`Error::Log`] when the last writes fail.
+    pub fn close(&self) -> Result<()> {
+        self.shared.check_opener()?;
+        self.wal().opener().may_close()?;
+        if let Some(fetcher) = self.shared.fetcher() {
+            fetcher.stop();
+        }
+        self.shared.snapshot_thread().stop();
+        let keys = self.shared.postponed_keys().submit(self);
+        self.shared.log().close()?;
+        keys
+    }
+}
+
+/// # Groups
+impl RaftLog {
     /// Creates a group that starts at index 0 with these members; all members of a new group start
     /// alike. A node that joins a group later starts with an empty `ConfState` and learns it from
     /// its first snapshot; until then its [`Node`](crate::raft::Node) takes no entries.
@@ -163,6 +200,45 @@ impl RaftLog {
         self.shared.log().groups()
     }
 
+    /// Durably removes a group and everything it has. The id can be used again.
+    ///
+    /// # Errors
+    /// As [`WriteBatch::remove_group`] and [`RaftLog::commit`].
+    pub fn remove_group(&self, id: u64) -> Result<()> {
+        self.remove(id, WriteBatch::remove_group)
+    }
+
+    /// Like [`RaftLog::remove_group`], for a caller that knows that the next group with this id
+    /// cannot repeat a vote, such as a host, which gives each replica a new id.
+    ///
+    /// # Errors
+    /// As [`RaftLog::remove_group`].
+    #[doc(hidden)]
+    pub fn remove_group_without_tombstone(&self, id: u64) -> Result<()> {
+        self.remove(id, WriteBatch::remove_group_without_tombstone)
+    }
+
+    fn remove(&self, id: u64, stage: fn(&mut WriteBatch, u64) -> Result<()>) -> Result<()> {
+        loop {
+            let mut batch = self.batch();
+            stage(&mut batch, id)?;
+            match self.commit(batch) {
+                Ok(_) => break,
+                // The log's snapshot thread may have just recorded a checkpoint of the group.
+                Err(Error::BatchConflict { .. }) => {}
+                Err(e) => return Err(e),
+            }
+        }
+        self.shared.sweep_snapshots();
+        Ok(())
+    }
+}
+
+/// # Writing
+///
+/// A [`ReadyLoop`](crate::raft::ReadyLoop) or a [`Node`](crate::raft::Node) stores its group's
+/// Readys by itself. These calls are for your own keys, and for a loop of your own.
+impl RaftLog {
     /// An empty batch.
     #[must_use]
     pub fn batch(&self) -> WriteBatch {
@@ -241,40 +317,10 @@ impl RaftLog {
     pub fn submit_async(&self, batch: WriteBatch) -> Submitting {
         Submitting::new(self.shared.clone(), batch)
     }
+}
 
-    /// Durably removes a group and everything it has. The id can be used again.
-    ///
-    /// # Errors
-    /// As [`WriteBatch::remove_group`] and [`RaftLog::commit`].
-    pub fn remove_group(&self, id: u64) -> Result<()> {
-        self.remove(id, WriteBatch::remove_group)
-    }
-
-    /// Like [`RaftLog::remove_group`], for a caller that knows that the next group with this id
-    /// cannot repeat a vote, such as a host, which gives each replica a new id.
-    ///
-    /// # Errors
-    /// As [`RaftLog::remove_group`].
-    #[doc(hidden)]
-    pub fn remove_group_without_tombstone(&self, id: u64) -> Result<()> {
-        self.remove(id, WriteBatch::remove_group_without_tombstone)
-    }
-
-    fn remove(&self, id: u64, stage: fn(&mut WriteBatch, u64) -> Result<()>) -> Result<()> {
-        loop {
-            let mut batch = self.batch();
-            stage(&mut batch, id)?;
-            match self.commit(batch) {
-                Ok(_) => break,
-                // The log's snapshot thread may have just recorded a checkpoint of the group.
-                Err(Error::BatchConflict { .. }) => {}
-                Err(e) => return Err(e),
-            }
-        }
-        self.shared.sweep_snapshots();
-        Ok(())
-    }
-
+/// # Disk space
+impl RaftLog {
     /// Frees the segments that no group needs, as
     /// [`GroupLog::purge`](crate::groups::GroupLog::purge) does, and the snapshot files that none
     /// refers to. Call this regularly, for example after each segment's worth of writes, or have it
@@ -314,13 +360,6 @@ impl RaftLog {
         Ok(self.shared.log().space()?)
     }
 
-    /// Sets the `metrics` gauges that the alerts need, as
-    /// [`GroupLog::set_gauges`](crate::groups::GroupLog::set_gauges) does.
-    #[cfg(feature = "metrics")]
-    pub fn set_gauges(&self, labels: &[(&'static str, &str)]) {
-        self.shared.log().set_gauges(labels);
-    }
-
     /// Recomputes [`RaftLog::space`] from the headers of all records, to cross-check the
     /// incremental accounting.
     ///
@@ -330,7 +369,10 @@ impl RaftLog {
     pub fn recount_space(&self) -> Result<Space> {
         Ok(self.shared.log().recount_space()?)
     }
+}
 
+/// # Backups and lost data
+impl RaftLog {
     /// Copies the log and the snapshots that its groups reference into `dir`, which must be empty
     /// or missing. The copy is a consistent point-in-time image of all groups, and all checksums
     /// are verified. Batches that install or remove snapshots wait for one fsync while that point
@@ -406,6 +448,17 @@ impl RaftLog {
         Ok(declared)
     }
 
+    /// Accepts a loss of data: see [`GroupLog::unmark`](crate::groups::GroupLog::unmark).
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    pub fn unmark(&self, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>> {
+        Ok(self.shared.log().unmark(chosen)?)
+    }
+}
+
+/// # Monitoring
+impl RaftLog {
     /// The underlying WAL, for its health and statistics. It refuses appends, releases and
     /// checkpoints with [`OwnedByGroups`](crate::Error::OwnedByGroups).
     #[must_use]
@@ -413,20 +466,11 @@ impl RaftLog {
         self.shared.wal()
     }
 
-    /// Makes everything submitted durable and closes the log; later calls on any handle fail.
-    ///
-    /// # Errors
-    /// [`Error::Log`] when the last writes fail.
-    pub fn close(&self) -> Result<()> {
-        self.shared.check_opener()?;
-        self.wal().opener().may_close()?;
-        if let Some(fetcher) = self.shared.fetcher() {
-            fetcher.stop();
-        }
-        self.shared.snapshot_thread().stop();
-        let keys = self.shared.postponed_keys().submit(self);
-        self.shared.log().close()?;
-        keys
+    /// Sets the `metrics` gauges that the alerts need, as
+    /// [`GroupLog::set_gauges`](crate::groups::GroupLog::set_gauges) does.
+    #[cfg(feature = "metrics")]
+    pub fn set_gauges(&self, labels: &[(&'static str, &str)]) {
+        self.shared.log().set_gauges(labels);
     }
 
     /// Opens an already locked log, without a background purge thread.
@@ -460,14 +504,6 @@ impl RaftLog {
             self.unmark(|group| group == id)?;
         }
         self.create_group(id, ConfState::default())
-    }
-
-    /// Accepts a loss of data: see [`GroupLog::unmark`](crate::groups::GroupLog::unmark).
-    ///
-    /// # Errors
-    /// [`Error::Log`].
-    pub fn unmark(&self, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>> {
-        Ok(self.shared.log().unmark(chosen)?)
     }
 
     pub(in crate::raft) fn shared(&self) -> &RaftShared {

@@ -21,6 +21,9 @@
 //! | `snapshot_serving`, `snapshot_receiver` | sending a snapshot, and receiving one |
 //! | `scrub_and_replace`, `reencrypt` | replacing corrupt entries and snapshots, and those under an old key |
 
+// Rustdoc shows the methods of `RaftLog` in the order of their modules.
+pub(super) mod log;
+
 pub(super) mod async_fetch;
 pub(super) mod batch;
 pub(super) mod checkpoint;
@@ -30,7 +33,6 @@ pub(super) mod in_progress_file;
 pub(super) mod intact_reads;
 pub(super) mod keys;
 mod legacy_claims;
-pub(super) mod log;
 pub(super) mod member_id;
 pub(super) mod options;
 pub(super) mod raft_engine_files;

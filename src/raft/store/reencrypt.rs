@@ -8,6 +8,7 @@ use crate::error::KeyId;
 use crate::raft::error::{Error, Result};
 use crate::wal::codec::cipher::{KeyUsage, Scope};
 
+/// # Encryption
 impl RaftLog {
     /// The encryption keys that the log's segments and snapshots need. It syncs the log and reads
     /// all records.

@@ -121,6 +121,7 @@ pub(in crate::raft) fn mark_snapshot(group: &Group, file: SnapshotRef) {
     }
 }
 
+/// # Scrubbing
 impl RaftLog {
     /// Makes one pass of the [scrubber](crate::raft::RaftOptions::scrub) on this thread, at full
     /// speed.

@@ -9,7 +9,7 @@ use crate::Flush;
 use crate::raft::store::checkpoint::{Checkpoint, OwnedCheckpoint, save_all};
 use crate::raft::{Error, Result, SafeStorage, SnapshotPolicy, SnapshotSink};
 
-/// Checkpoints.
+/// # Checkpoints
 impl ReadyLoop {
     /// Sets how many bytes of entries are applied between two
     /// [`Work::Checkpoint`](super::Work::Checkpoint)s. The default is 16 MiB; choose less for a log

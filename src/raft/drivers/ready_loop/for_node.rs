@@ -16,7 +16,7 @@ use crate::raft::{Error, Forgotten, GroupStorage, Result, SafeStorage};
 
 type Raw = RawNode<SafeStorage>;
 
-/// The loop's state.
+// The loop's state.
 impl ReadyLoop {
     #[inline]
     pub(in crate::raft) fn storage(&self) -> &GroupStorage {
@@ -73,7 +73,7 @@ impl ReadyLoop {
     }
 }
 
-/// Changing it.
+// Changing it.
 impl ReadyLoop {
     pub(in crate::raft) fn set_transfer_limits(&mut self, limits: TransferLimits) {
         self.outgoing.limits = Some(limits);

@@ -110,7 +110,7 @@ enum State {
     Failed,
 }
 
-/// Many groups.
+/// # Many groups
 impl ReadyLoop {
     /// Does the work of many groups, whose Readys share one batch and one fsync. Pass every member
     /// that has had a tick, a message or any other input, or whose waker was woken. A member is a

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `start` | starts raft at the state machine's position |
 //! | `input` | checks messages, proposals and elections, and passes them to raft |
+//! | `work` | hands out the work |
 //! | `lost_data` | keeps a member that has lost data out of elections until it has caught up |
 //! | `writer` | writes each Ready, and queues the work that it releases |
 //! | `many_groups` | runs the loops of many groups with one sync |
@@ -20,25 +21,26 @@
 //! | `for_node` | the calls that a `Node` needs besides the public ones |
 //! | `clock`, `guards` | counts raft's ticks; lists what makes raft panic |
 
+// Rustdoc shows the methods in the order of their modules.
+pub(super) mod start;
+
+pub(super) mod input;
+mod work;
+
 mod checkpoint_requests;
 mod checkpoints;
 mod clock;
 mod for_node;
 pub(super) mod guards;
-pub(super) mod input;
 pub(super) mod lost_data;
 mod many_groups;
 pub(super) mod members;
 pub(super) mod snapshots;
-pub(super) mod start;
-mod work;
 pub(super) mod writer;
 
 use std::fmt;
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Poll, Waker};
 
 use ::raft::RawNode;
 use ::raft::eraftpb::{Entry, EntryType, MessageType};
@@ -48,7 +50,7 @@ use self::clock::Clock;
 use self::input::snapshot_request::SnapshotRequest;
 use self::snapshots::outgoing::{Compaction, Outgoing};
 use self::writer::pending_writes::size_in_log;
-use self::writer::{Pace, Progress, ReadyWriter};
+use self::writer::{Progress, ReadyWriter};
 use crate::groups::KeyScope;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::store::snapshot_thread::PendingFile;
@@ -62,12 +64,24 @@ pub use self::work::Work;
 
 /// The Ready loop for one `RawNode`, which stays yours.
 ///
-/// Give raft its input with [`ReadyLoop::step`], [`ReadyLoop::propose`],
-/// [`ReadyLoop::propose_conf_change`] and [`ReadyLoop::campaign`], which refuse what raft would
-/// drop silently or panic at. Call `tick` and the rest on the `RawNode`.
-/// Afterwards, call [`ReadyLoop::next`] until it returns `None`, and do the [`Work`]
-/// that it returns. Do not call `ready`, `advance` or `apply_conf_change`. The manual
-/// (`docs/start/raft-storage.md`) has a complete program.
+/// Most programs need only these calls. [The crate's front page](crate) has an example, and the
+/// manual (`docs/start/raft-storage.md`) a complete program.
+///
+/// 1. [`ReadyLoop::start`] starts raft with a [configuration](ReadyLoop::config).
+/// 2. [`ReadyLoop::step`], [`ReadyLoop::propose`], [`ReadyLoop::propose_conf_change`] and
+///    [`ReadyLoop::campaign`] give raft its input, and refuse what it would drop silently or panic
+///    at. Call `tick` and the rest on the `RawNode`, except for `ready`, `advance` and
+///    `apply_conf_change`, which you must not call.
+/// 3. After any input, call [`ReadyLoop::next`] until it returns `None`, and do each [`Work`].
+/// 4. [`ReadyLoop::checkpoint`] answers a [`Work::Checkpoint`].
+///
+/// | task | calls |
+/// |---|---|
+/// | [take work without waiting for the disk](#taking-work) | [`try_next`](Self::try_next), [`set_waker`](Self::set_waker), [`next_async`](Self::next_async) |
+/// | [run many groups with one fsync](#many-groups) | [`run_all`](Self::run_all) |
+/// | use a database as the state machine | [`start_durable`](Self::start_durable), [`checkpoint_durable`](Self::checkpoint_durable) |
+/// | stream snapshots that do not fit into memory | [`snapshot_sink`](Self::snapshot_sink), [`step_snapshot`](Self::step_snapshot) |
+/// | store keys with the next write | [`put`](Self::put), [`delete`](Self::delete) |
 ///
 /// The loop stores entries, HardState, members and snapshots with one fsync for each Ready that
 /// needs one, and holds each message back until its writes are durable. It asks for checkpoints,
@@ -107,99 +121,8 @@ impl fmt::Debug for ReadyLoop {
     }
 }
 
-/// Taking work.
+// Finding work.
 impl ReadyLoop {
-    /// Returns the next piece of work, and waits for the disk when nothing else is left to do.
-    /// `None` means that raft has nothing ready and that all its writes are durable.
-    ///
-    /// # Errors
-    /// [`Error::Log`] if a read or a write fails; [`Error::EntryTooLarge`]; [`Error::NoSuchGroup`]
-    /// after the group was removed; [`Error::OtherRawNode`], [`Error::ReadyTakenElsewhere`],
-    /// [`Error::SnapshotNotReceived`], [`Error::NotApplied`].
-    pub fn next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
-        self.run(raw, |writer, raw| match write_or_read(writer, raw, Pace::Wait)? {
-            Progress::Made => Ok(Progress::Made),
-            Progress::None => writer.wait_for_oldest(raw),
-        })
-    }
-
-    /// Like [`ReadyLoop::next`], but returns `None` instead of waiting for the disk, so raft can
-    /// take more messages and proposals during an fsync. Call it again when a write completes:
-    /// [`ReadyLoop::set_waker`] says when.
-    ///
-    /// It still waits for the entries of a follower that has become the only voter. Without a waker
-    /// it also waits under backpressure.
-    ///
-    /// # Errors
-    /// As [`ReadyLoop::next`].
-    pub fn try_next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
-        self.run(raw, |writer, raw| match writer.complete_oldest(raw)? {
-            Progress::Made => Ok(Progress::Made),
-            Progress::None => write_or_read(writer, raw, Pace::DoNotWait),
-        })
-    }
-
-    /// Like [`ReadyLoop::next`], but awaits the disk instead of blocking the thread, with the
-    /// exceptions of [`ReadyLoop::try_next`]. It works with any executor, and is cancellation safe.
-    ///
-    /// In a `select!`, disable its branch while [`ReadyLoop::is_idle`].
-    ///
-    /// # Errors
-    /// As [`ReadyLoop::next`].
-    pub async fn next_async(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
-        // Without threads, nobody else would flush the log and wake the task.
-        if !self.writer.storage().shared().has_threads() {
-            return self.next(raw);
-        }
-        poll_fn(|cx| {
-            self.writer.storage().shared().check_opener()?;
-            self.wake_on_writes(cx.waker());
-            match self.try_next(raw) {
-                Ok(None) if !self.is_idle(raw) => {
-                    // A read that has just finished wakes only the waker of `set_waker`.
-                    if raw.store().has_fetched() {
-                        cx.waker().wake_by_ref();
-                    }
-                    Poll::Pending
-                }
-                done => Poll::Ready(done),
-            }
-        })
-        .await
-    }
-
-    /// Whether the loop has no work and no write in flight, so that only another call of the
-    /// `RawNode` or more input can give it some. A tick is work while the loop waits to repeat a
-    /// snapshot, or its request for a checkpoint. A background read is work once it has finished,
-    /// which wakes the waker of [`ReadyLoop::set_waker`].
-    #[must_use]
-    pub fn is_idle(&self, raw: &RawNode<SafeStorage>) -> bool {
-        let has_timer =
-            self.requests.is_unanswered() || self.outgoing.has_transfers() || self.is_restricted();
-        if has_timer && self.clock.has_ticks(&raw.raft) {
-            return false;
-        }
-        let has_error = self.writer.has_failed(raw) || self.writer.storage().bounds().is_none();
-        self.is_drained && self.writer.is_idle(raw) && !has_error && !raw.store().has_fetched()
-    }
-
-    /// Registers a waker that is woken whenever [`ReadyLoop::try_next`] may have new work. It stays
-    /// registered.
-    ///
-    /// From then on, old entries for a lagging member are read on a background thread, so that a
-    /// slow read cannot delay the ticks of other groups.
-    pub fn set_waker(&mut self, raw: &mut RawNode<SafeStorage>, waker: &Waker) {
-        if self.writer.storage().shared().is_here() {
-            self.wake_on_writes(waker);
-            raw.mut_store().fetch_in_background(waker);
-        }
-    }
-
-    fn wake_on_writes(&mut self, waker: &Waker) {
-        self.writer.persists.set_waker(waker);
-        self.saving.iter().chain(&self.writer.incoming.receiving).for_each(|file| file.set_waker(waker));
-    }
-
     /// Completes the writes that are durable. Returns whether there is more to write.
     fn prepare_write(&mut self, raw: &mut RawNode<SafeStorage>) -> bool {
         if let Err(e) = self.complete_writes(raw) {
@@ -406,16 +329,7 @@ impl ReadyLoop {
     }
 }
 
-/// Submits the group's next write in a batch of its own, or else reads committed entries.
-#[inline(always)]
-fn write_or_read(writer: &mut ReadyWriter, raw: &mut RawNode<SafeStorage>, pace: Pace) -> Result<Progress> {
-    if writer.look_for_write(raw) && writer.write_alone(raw, pace) == Progress::Made {
-        return Ok(Progress::Made);
-    }
-    writer.read_committed(raw)
-}
-
-/// Applying.
+/// # Applying entries, and storing keys
 impl ReadyLoop {
     /// The index of the last entry or snapshot that was handed out. A state machine that applies
     /// its work at once is at this index.

@@ -34,7 +34,7 @@ pub(in crate::raft) struct StateMachine {
     pub(in crate::raft) restores: bool,
 }
 
-/// Starting.
+/// # Starting
 impl ReadyLoop {
     /// Raft's configuration for the member with this id. Four fields differ from raft's defaults:
     ///

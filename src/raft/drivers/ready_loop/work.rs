@@ -1,10 +1,19 @@
-//! The work that a `ReadyLoop` hands to the application.
+//! The work that a `ReadyLoop` hands to the application, and the calls that take it.
+
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
 
 use ::raft::eraftpb::{Entry, Message, Snapshot};
-use ::raft::{ReadState, SoftState};
+use ::raft::{RawNode, ReadState, SoftState};
+
+use super::ReadyLoop;
+use super::writer::{Pace, Progress, ReadyWriter};
+#[cfg(doc)]
+use crate::raft::Error;
+use crate::raft::{Result, SafeStorage};
 
 /// One piece of work for the application. Do the pieces in the order in which a
-/// [`ReadyLoop`](super::ReadyLoop) returns them.
+/// [`ReadyLoop`] returns them.
 ///
 /// The enum is exhaustive, so that the compiler points out a piece that a loop does not handle.
 #[derive(Debug)]
@@ -18,7 +27,7 @@ pub enum Work {
     /// The loop has already passed each configuration change among them to raft, and has stored the
     /// result: do not call `RawNode::apply_conf_change`. Raft ignores a change that does not fit,
     /// such as the removal of the last voter, so ask
-    /// [`ReadyLoop::change_outcome`](super::ReadyLoop::change_outcome) before you act on one.
+    /// [`ReadyLoop::change_outcome`] before you act on one.
     ///
     /// The entry that removes this member comes only when the other members no longer need it.
     Apply(Vec<Entry>),
@@ -29,8 +38,8 @@ pub enum Work {
     Restore(Snapshot),
 
     /// Make the state machine durable as of the entry at this index, which is the last one that was
-    /// handed out. Then call [`ReadyLoop::checkpoint`](super::ReadyLoop::checkpoint), or
-    /// [`ReadyLoop::checkpoint_durable`](super::ReadyLoop::checkpoint_durable) for a database.
+    /// handed out. Then call [`ReadyLoop::checkpoint`], or
+    /// [`ReadyLoop::checkpoint_durable`] for a database.
     ///
     /// Without checkpoints the log grows forever, and a member that joins without the group's
     /// initial members cannot catch up. If a checkpoint fails, the loop asks again.
@@ -42,4 +51,107 @@ pub enum Work {
 
     /// This member's role has changed, or the leader that it knows.
     Leader(SoftState),
+}
+
+/// # Taking work
+impl ReadyLoop {
+    /// Returns the next piece of work, and waits for the disk when nothing else is left to do.
+    /// `None` means that raft has nothing ready and that all its writes are durable.
+    ///
+    /// # Errors
+    /// [`Error::Log`] if a read or a write fails; [`Error::EntryTooLarge`]; [`Error::NoSuchGroup`]
+    /// after the group was removed; [`Error::OtherRawNode`], [`Error::ReadyTakenElsewhere`],
+    /// [`Error::SnapshotNotReceived`], [`Error::NotApplied`].
+    pub fn next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
+        self.run(raw, |writer, raw| match write_or_read(writer, raw, Pace::Wait)? {
+            Progress::Made => Ok(Progress::Made),
+            Progress::None => writer.wait_for_oldest(raw),
+        })
+    }
+
+    /// Like [`ReadyLoop::next`], but returns `None` instead of waiting for the disk, so raft can
+    /// take more messages and proposals during an fsync. Call it again when a write completes:
+    /// [`ReadyLoop::set_waker`] says when.
+    ///
+    /// It still waits for the entries of a follower that has become the only voter. Without a waker
+    /// it also waits under backpressure.
+    ///
+    /// # Errors
+    /// As [`ReadyLoop::next`].
+    pub fn try_next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
+        self.run(raw, |writer, raw| match writer.complete_oldest(raw)? {
+            Progress::Made => Ok(Progress::Made),
+            Progress::None => write_or_read(writer, raw, Pace::DoNotWait),
+        })
+    }
+
+    /// Like [`ReadyLoop::next`], but awaits the disk instead of blocking the thread, with the
+    /// exceptions of [`ReadyLoop::try_next`]. It works with any executor, and is cancellation safe.
+    ///
+    /// In a `select!`, disable its branch while [`ReadyLoop::is_idle`].
+    ///
+    /// # Errors
+    /// As [`ReadyLoop::next`].
+    pub async fn next_async(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
+        // Without threads, nobody else would flush the log and wake the task.
+        if !self.writer.storage().shared().has_threads() {
+            return self.next(raw);
+        }
+        poll_fn(|cx| {
+            self.writer.storage().shared().check_opener()?;
+            self.wake_on_writes(cx.waker());
+            match self.try_next(raw) {
+                Ok(None) if !self.is_idle(raw) => {
+                    // A read that has just finished wakes only the waker of `set_waker`.
+                    if raw.store().has_fetched() {
+                        cx.waker().wake_by_ref();
+                    }
+                    Poll::Pending
+                }
+                done => Poll::Ready(done),
+            }
+        })
+        .await
+    }
+
+    /// Whether the loop has no work and no write in flight, so that only another call of the
+    /// `RawNode` or more input can give it some. A tick is work while the loop waits to repeat a
+    /// snapshot, or its request for a checkpoint. A background read is work once it has finished,
+    /// which wakes the waker of [`ReadyLoop::set_waker`].
+    #[must_use]
+    pub fn is_idle(&self, raw: &RawNode<SafeStorage>) -> bool {
+        let has_timer =
+            self.requests.is_unanswered() || self.outgoing.has_transfers() || self.is_restricted();
+        if has_timer && self.clock.has_ticks(&raw.raft) {
+            return false;
+        }
+        let has_error = self.writer.has_failed(raw) || self.writer.storage().bounds().is_none();
+        self.is_drained && self.writer.is_idle(raw) && !has_error && !raw.store().has_fetched()
+    }
+
+    /// Registers a waker that is woken whenever [`ReadyLoop::try_next`] may have new work. It stays
+    /// registered.
+    ///
+    /// From then on, old entries for a lagging member are read on a background thread, so that a
+    /// slow read cannot delay the ticks of other groups.
+    pub fn set_waker(&mut self, raw: &mut RawNode<SafeStorage>, waker: &Waker) {
+        if self.writer.storage().shared().is_here() {
+            self.wake_on_writes(waker);
+            raw.mut_store().fetch_in_background(waker);
+        }
+    }
+
+    fn wake_on_writes(&mut self, waker: &Waker) {
+        self.writer.persists.set_waker(waker);
+        self.saving.iter().chain(&self.writer.incoming.receiving).for_each(|file| file.set_waker(waker));
+    }
+}
+
+/// Submits the group's next write in a batch of its own, or else reads committed entries.
+#[inline(always)]
+fn write_or_read(writer: &mut ReadyWriter, raw: &mut RawNode<SafeStorage>, pace: Pace) -> Result<Progress> {
+    if writer.look_for_write(raw) && writer.write_alone(raw, pace) == Progress::Made {
+        return Ok(Progress::Made);
+    }
+    writer.read_committed(raw)
 }

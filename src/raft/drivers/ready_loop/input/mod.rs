@@ -19,7 +19,7 @@ use crate::groups::Position;
 use crate::raft::store::codec::conf_change::encode_change;
 use crate::raft::{Error, ReceivedSnapshot, SafeStorage};
 
-/// Giving raft its input.
+/// # Giving raft its input
 impl ReadyLoop {
     /// Passes a peer's message to raft, like `RawNode::step`, unless raft would panic at it or the
     /// log could not store its entries. Then take the loop's work.
