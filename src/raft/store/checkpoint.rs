@@ -29,7 +29,6 @@ pub(in crate::raft) struct Checkpoint<'a> {
 
 /// A checkpoint that any thread can save later. It compacts nothing, because raft's log must not
 /// change during a call of raft.
-#[allow(missing_debug_implementations, reason = "it would print the application's state")]
 pub struct OwnedCheckpoint {
     pub(in crate::raft) storage: GroupStorage,
     pub(in crate::raft) index: u64,
