@@ -3,8 +3,9 @@
 #![cfg_attr(any(feature = "raft-protobuf", feature = "raft-prost-only"), doc = include_str!("raft/front_page.md"))]
 //! # As a plain log
 //!
-//! Five types are enough to begin: [`Options`] opens a [`Wal`], a [`Batch`] makes records atomic, a
-//! [`Ticket`] resolves when they are durable, and an [`Lsn`] addresses each of them.
+//! Four calls are enough to begin: [`Wal::open`], [`Wal::replay`], [`Wal::append`] and
+//! [`Wal::checkpoint`]. An [`Lsn`] addresses each record. A [`Batch`] makes several records atomic,
+//! and a [`Ticket`] resolves when they are durable.
 //!
 //! ```
 //! # fn main() -> seawall::Result<()> {
@@ -34,9 +35,28 @@
 //! # }
 //! ```
 //!
-//! [`groups::GroupLog`] adds logs with dense indexes and suffix truncation, and
-//! [`streams::Streams`] named logs with retention. All layers store their data in one [`Wal`], so
-//! they share each fsync.
+//! # Other tasks of a running program
+//!
+//! All layers store their data in one [`Wal`], so they share each fsync.
+//!
+//! | task | begin with |
+//! |---|---|
+//! | keep named logs with retention and consumers | [`streams::Streams`] |
+//! | keep logs with dense indexes and suffix truncation, for a protocol of your own | [`groups::GroupLog`] |
+//! | change sizes and limits, compress or encrypt, or add a standby disk | [`Options`] |
+//! | monitor a log | [`Health`], [`Stats`], [`Observer`] |
+//! | use another file system, or test crashes on a simulated one | [`io`] |
+//!
+//! # Without opening the log
+//!
+//! A running program needs none of these, and the CLI does the same from a shell. Reading and
+//! verifying take no lock. A repair needs a closed log.
+//!
+//! | task | a plain log | groups and streams | a Raft log |
+//! |---|---|---|---|
+//! | read | [`LogView`], [`inspect`] | [`groups::inspect`] | [`raft::inspect`] |
+//! | verify | [`verify`] | [`groups::inspect::verify()`] | [`raft::verify`] |
+//! | repair | [`repair`] | [`groups::repair`] | [`raft::repair`], [`raft::lost_quorum`], [`raft::restore`] |
 //!
 //! # The manual
 //!
@@ -59,6 +79,8 @@
 //! With default features disabled, the crate provides the log, groups and streams, with fewer
 //! dependencies.
 
+// The front page links to the Raft layer.
+#![cfg_attr(not(feature = "raft"), allow(rustdoc::broken_intra_doc_links))]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
@@ -67,7 +89,7 @@ pub mod error;
 #[doc(hidden)]
 pub mod format;
 pub mod groups;
-mod inspect;
+pub mod inspect;
 pub mod io;
 mod lsn;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost-only"))]
@@ -78,9 +100,7 @@ mod util;
 mod wal;
 
 pub use error::{DecodeError, Error, LogUuid, Result};
-pub use inspect::verify::{
-    SegmentCheck, Verdict, VerifyProgress, VerifyReport, verify, verify_on, verify_on_with, verify_with,
-};
+pub use inspect::verify::{Verdict, VerifyProgress, VerifyReport, verify, verify_with};
 pub use inspect::view::LogView;
 pub use lsn::{BatchLsns, Label, Lsn, SegmentId, StreamRange};
 pub use wal::Wal;
@@ -100,7 +120,7 @@ pub use wal::observe::recovery_report::Recovery;
 pub use wal::observe::stats::{Bucket, Histogram, Stats};
 pub use wal::options::{Compression, Options, TailPolicy};
 pub use wal::reader::{Follow, Iter, Reader};
-pub use wal::segment::{Record, RecordHead, SegmentReader};
+pub use wal::segment::Record;
 pub use wal::segment_list::SegmentInfo;
 
 /// The version of the `metrics` crate to which Seawall reports. Install your recorder with this
@@ -110,8 +130,6 @@ pub use wal::segment_list::SegmentInfo;
 pub use metrics;
 
 // Hidden items are for the other packages of this repository, and may change in any release.
-#[doc(hidden)]
-pub use inspect::verify::damage_under;
 #[doc(hidden)]
 pub use util::random::random_u64;
 #[doc(hidden)]

@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 use seawall::groups::{EntryKind, GroupOptions, KeyScope, Position, State};
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
+use seawall::raft::inspect::{RaftView, verify_on};
 use seawall::raft::raft::eraftpb::Entry;
 use seawall::raft::raft::{Config, RawNode};
 use seawall::raft::{
-    GroupHandler, Node, NodeConfig, RaftLog, RaftOptions, RaftView, ReadyLoop, SafeStorage, Work, slog,
-    verify_on,
+    GroupHandler, Node, NodeConfig, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work, slog,
 };
 use seawall::repair::{Choice, Plan};
 use seawall::{LogView, Options};

@@ -82,7 +82,7 @@
 //! | `store` | the WAL with its groups; submitting batches; reading entries |
 //! | `purge` | space accounting, relocation and freeing segments |
 //! | `handles` | the public handles; the scrubber |
-//! | `offline` | reading and verifying a log that is not open |
+//! | `inspect` | reading and verifying a log that is not open |
 //! | `repair` | repairing such a log |
 //! | `raft_interface` | crate-private API for the Raft layer |
 
@@ -92,7 +92,7 @@
 mod codec;
 mod handles;
 mod index;
-mod offline;
+pub mod inspect;
 mod open;
 mod purge;
 #[cfg(feature = "raft")]
@@ -111,10 +111,6 @@ pub use handles::group::{Entry, Group};
 pub use handles::log::GroupLog;
 pub use handles::scrub::ScrubReport;
 pub use handles::submitting::Submitting;
-pub use offline::verify::{GroupVerifyReport, verify, verify_from, verify_on};
-pub use offline::view::GroupView;
-#[doc(hidden)]
-pub use offline::view::ReadableGroups;
 pub use purge::erase::Erased;
 #[cfg(feature = "metrics")]
 pub use purge::largest_groups::LargestGroups;

@@ -20,7 +20,7 @@
 pub(crate) use super::codec::Kind;
 pub(crate) use super::handles::scrub::ScrubFiles;
 pub(crate) use super::handles::shared::AfterPurge;
-pub(crate) use super::offline::verify::{Verified, verify_groups};
+pub(crate) use super::inspect::verify::{Verified, verify_groups};
 pub(crate) use super::open::field_positions::field_positions;
 pub(crate) use super::purge::replace_corrupt_entry::Rewrite;
 pub(crate) use super::repair::draft::{Context, Draft};

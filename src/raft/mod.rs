@@ -3,6 +3,10 @@
 //! Begin with [`ReadyLoop`] if you have a server around raft's `RawNode`. [`Node`] owns such a
 //! loop and its `RawNode`, and also tracks proposals and reads. The module [`node`] explains it.
 //!
+//! A running program needs none of the other modules. [`inspect`] and [`verify`] examine a log
+//! without opening it. [`repair`], [`lost_quorum`], [`restore`] and [`migration`] change a log that
+//! no driver uses.
+//!
 //! # The storage
 //!
 //! [`RaftOptions`] opens a [`RaftLog`], which keeps the entries, HardState, ConfState and snapshots
@@ -74,7 +78,7 @@ mod offline;
 mod store;
 
 pub use drivers::node;
-pub use offline::{lost_quorum, migration, repair, restore};
+pub use offline::{inspect, lost_quorum, migration, repair, restore};
 
 /// The protobuf crate that encodes the messages of raft 0.7, in the version that raft uses.
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
@@ -96,8 +100,7 @@ pub use node::{
     ProposalError, ProposalId, ReadError, ReadId, RepairMessage, Role, SnapshotReceiving, SnapshotWriter,
     drive_all, drive_all_async,
 };
-pub use offline::verify::{RaftVerifyReport, verify, verify_from, verify_on};
-pub use offline::view::RaftView;
+pub use offline::verify::{RaftVerifyReport, verify};
 pub use store::batch::WriteBatch;
 #[doc(hidden)]
 pub use store::checkpoint::OwnedCheckpoint;

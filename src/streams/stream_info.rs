@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::auxiliary_groups;
-use crate::groups::GroupView;
+use crate::groups::inspect::GroupView;
 use crate::groups::types::stream_owner::{self, Owner, number_in};
 
 /// A stream in a [`GroupView`].

@@ -42,7 +42,7 @@ fn confirming_corruption_reads_no_intact_segment_again() {
     let size = corrupt_log(dir.path(), 256 << 10);
     let meter = Meter::default();
     let disk = meter.disk(dir.path());
-    let cost = meter.cost_of(|| assert_eq!(seawall::verify_on(&disk).unwrap().problems.len(), 1));
+    let cost = meter.cost_of(|| assert_eq!(seawall::inspect::verify_on(&disk).unwrap().problems.len(), 1));
     println!("{size} bytes: {cost:?}");
     assert!(cost.bytes_read < size * 3 / 2, "{cost:?}");
 }

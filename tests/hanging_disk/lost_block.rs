@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall::inspect::verify_on;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::io::{Disk, Failover, Pair};
-use seawall::{Options, Wal, verify_on};
+use seawall::{Options, Wal};
 use seawall_test_support::gated_disk::DEADLINE;
 
 fn pair(machine: &SimDisk, back_after: Duration) -> Arc<dyn Disk> {

@@ -103,7 +103,9 @@ fn older_copy_of_the_primary_is_refused_after_a_crash() {
         wal.append([7; 30_000]).unwrap();
         copy_superblock(&standby, &scratch);
         let both = seawall::open_log_with_standby(&older, &scratch).unwrap();
-        if let Err(Error::Standby { problem: StandbyProblem::Outdated, .. }) = seawall::verify_on(&both) {
+        if let Err(Error::Standby { problem: StandbyProblem::Outdated, .. }) =
+            seawall::inspect::verify_on(&both)
+        {
             break;
         }
         assert!(Instant::now() < deadline, "the standby does not record the primary's progress");

@@ -7,7 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft::eraftpb::Entry;
-use seawall::raft::{Error, RaftLog, RaftOptions, RaftView};
+use seawall::raft::inspect::RaftView;
+use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall::{Codec, DecodeError, LogView, Options};
 use seawall_test_support::codec::{Xor, all, xor};
 use seawall_test_support::raft::{Node, check_recount, conf, entries, entry, hard};

@@ -13,7 +13,8 @@ use seawall::Verdict;
 use seawall::error::Corruption;
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
-use seawall::raft::{Error, RaftLog, RaftOptions, verify_on};
+use seawall::raft::inspect::verify_on;
+use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall_test_support::damage::generators::blocks;
 use seawall_test_support::damage::{
     Damage, Files, Outcome, files_of, one_in, print_head, print_row, segments, tally,
@@ -268,7 +269,7 @@ fn w4_missing_snapshots_are_reported_after_cut() {
     let disk = seawall_test_support::damage::disk_of(&files);
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     Plan::of(&shared, Choice::Cut).unwrap().apply(None).unwrap();
-    assert_eq!(seawall::verify_on(&shared).unwrap().verdict(), Verdict::Whole);
+    assert_eq!(seawall::inspect::verify_on(&shared).unwrap().verdict(), Verdict::Whole);
     let report = verify_on(&shared, &RaftOptions::new(), |_| {}).unwrap();
     assert_eq!((report.verdict(), report.groups), (Verdict::Damaged, 2), "{report}");
     // `verify` reports both groups, not only the first.

@@ -4,7 +4,8 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use seawall::io::{Disk, RealDisk};
-use seawall::raft::{RaftOptions, RaftView, ReadyLoop, SafeStorage};
+use seawall::raft::inspect::RaftView;
+use seawall::raft::{RaftOptions, ReadyLoop, SafeStorage};
 use seawall::{Flush, LogView, Options};
 use seawall_test_support::raft::{conf, entry};
 
@@ -65,7 +66,7 @@ fn handles_print_neither_records_nor_keys() {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(dir.path()).unwrap());
     let view = LogView::open_on(&disk).unwrap();
     check(&view);
-    check(&seawall::groups::GroupView::of(&view).unwrap());
+    check(&seawall::groups::inspect::GroupView::of(&view).unwrap());
     check(&RaftView::of(&view).unwrap());
 }
 

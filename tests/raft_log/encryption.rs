@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use seawall::encryption::Encryption;
 use seawall::format::crc32;
+use seawall::raft::inspect::verify_on;
 use seawall::raft::repair::{CopyPlan, DropPlan};
-use seawall::raft::{Error, RaftLog, RaftOptions, verify, verify_on};
+use seawall::raft::{Error, RaftLog, RaftOptions, verify};
 use seawall::{LogView, Options, Verdict, open_log};
 use seawall_test_support::encryption::{KeyService, files_with, ids, key, with_keys};
 use seawall_test_support::golden::{self, files_in};

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use seawall::inspect::verify_on;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::io::{Disk, Failover, Pair};
 use seawall::raft::{RaftLog, RaftOptions};
-use seawall::verify_on;
 use seawall_test_support::full_disk::*;
 use seawall_test_support::raft::conf;
 use seawall_test_support::search::sized;

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use raft::eraftpb::{Message, MessageType};
+use seawall::Options;
 use seawall::groups::repair::RepairPlan;
 use seawall::groups::{GroupOptions, KeyScope, ScanOrder};
+use seawall::inspect::verify_on;
 use seawall::io::Disk;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::raft::repair::rules;
 use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions};
 use seawall::repair::{Choice, Consent, Diagnosis, Only, Plan, Request};
-use seawall::{Options, verify_on};
 use seawall_test_support::damage::files_of;
 use seawall_test_support::raft::{conf, entry, hard};
 

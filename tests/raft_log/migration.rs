@@ -359,7 +359,7 @@ fn the_snapshot_is_carried_over() {
         let disk = SimDisk::new();
         let _log = old.migrate(&disk, applied).unwrap();
         let left: Arc<dyn seawall::io::Disk> = Arc::new(disk.crash(CrashStyle::LoseAll));
-        assert!(seawall::raft::verify_on(&left, &options(), |_| {}).unwrap().problems.is_empty());
+        assert!(seawall::raft::inspect::verify_on(&left, &options(), |_| {}).unwrap().problems.is_empty());
         let new = options().open_on(left).unwrap().group(7).unwrap();
         assert_eq!((new.snapshot_data().unwrap(), new.applied().0), (old.snapshot, applied));
 

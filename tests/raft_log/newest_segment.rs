@@ -39,7 +39,7 @@ fn heal(log: &RaftLog, disk: &SimDisk) {
     assert!(log.wal().health().is_healthy() && !log.has_corrupt_segment());
     log.close().unwrap();
     let disk: Arc<dyn seawall::io::Disk> = Arc::new(disk.clone());
-    assert!(seawall::verify_on(&disk).unwrap().is_ok());
+    assert!(seawall::inspect::verify_on(&disk).unwrap().is_ok());
 }
 
 #[test]

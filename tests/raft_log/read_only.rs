@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use raft::eraftpb::{ConfState, Entry, HardState};
+use seawall::inspect::verify_on;
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall::raft::RaftOptions;
 use seawall::raft::repair::DropPlan;
 use seawall::repair::{Choice, Plan};
-use seawall::{LogView, Options, verify_on};
+use seawall::{LogView, Options};
 use seawall_test_support::watched_disk::WatchedDisk;
 
 fn options() -> RaftOptions {

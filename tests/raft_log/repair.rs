@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use seawall::error::RepairProblem;
 use seawall::groups::repair::RepairPlan;
+use seawall::inspect::{RecordHead, verify_on};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Fate, SimDisk};
 use seawall::raft::repair::{CopyPlan, DropPlan};
 use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall::repair::{Choice, Consent, Diagnosis, Plan, Request, undo};
-use seawall::{LogView, Lsn, Options, RecordHead, verify_on};
+use seawall::{LogView, Lsn, Options};
 use seawall_test_support::damage::{Files, disk_of, files_of, segments};
 use seawall_test_support::raft::model::{Models, see, see_one};
 use seawall_test_support::raft::{conf, entry, hard, recount};
@@ -834,6 +835,6 @@ fn a_lost_sector_is_not_rebuilt_with_other_effects_than_its_footer_has() {
         assert_eq!(plan.rewrites(), !is_rebuilt, "{kind:#x}");
         // No group changes, so the rebuilt block is the plan's only step.
         plan.apply(Consent::Lossless, None).unwrap();
-        assert!(seawall::verify_on(&on(&disk)).unwrap().is_ok(), "{kind:#x}");
+        assert!(seawall::inspect::verify_on(&on(&disk)).unwrap().is_ok(), "{kind:#x}");
     }
 }

@@ -39,7 +39,7 @@ fn check_healed(disk: &SimDisk, log: RaftLog, options: &Options) {
     drop(log);
     let on = Arc::new(disk.clone()) as Arc<dyn Disk>;
     let with = RaftOptions::new().first_start(true).wal(options.clone());
-    let report = seawall::raft::verify_on(&on, &with, |_| {}).unwrap();
+    let report = seawall::raft::inspect::verify_on(&on, &with, |_| {}).unwrap();
     assert_eq!(report.verdict(), Verdict::Whole, "{report}");
     let log = open(disk, 1, options.clone());
     TERMS.iter().zip(1..).for_each(|(term, index)| assert_eq!(read(&log, index), Some(entry(index, *term))));

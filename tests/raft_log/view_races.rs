@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft::eraftpb::{ConfState, Entry, HardState};
+use seawall::inspect::verify_on;
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
-use seawall::{LogView, Lsn, Options, Verdict, verify_on};
+use seawall::{LogView, Lsn, Options, Verdict};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 /// Calls `step` before each list, open and read, and refuses every change.
@@ -114,7 +115,7 @@ fn verify_finds_records() {
 #[test]
 fn raft_verify_finds_groups_and_snapshots() {
     sweep(
-        |disk| seawall::raft::verify_on(disk, &RaftOptions::new(), |_| {}).unwrap(),
+        |disk| seawall::raft::inspect::verify_on(disk, &RaftOptions::new(), |_| {}).unwrap(),
         |report, at| {
             assert_eq!(report.verdict(), Verdict::Whole, "step {at}: {report}");
             assert_eq!(report.groups as u64, GROUPS, "step {at}: {report}");

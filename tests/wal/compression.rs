@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use seawall::format::block::BLOCK_HEADER;
+use seawall::inspect::verify_on;
 use seawall::io::sim::{CrashStyle, Rng, SimDisk};
 use seawall::io::{Access, Disk, RealDisk, read_exact_at, write_all_at};
 use seawall::repair::{Choice, Plan};
-use seawall::{Batch, Compression, Error, Label, LogView, Lsn, Options, Verdict, Wal, verify, verify_on};
+use seawall::{Batch, Compression, Error, Label, LogView, Lsn, Options, Verdict, Wal, verify};
 use seawall_test_support::damage::{disk_of, files_of};
 use seawall_test_support::search::{cases, sized};
 use std::sync::Arc;

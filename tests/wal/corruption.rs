@@ -4,9 +4,10 @@
 use seawall::error::{CorruptionReason, WitnessSource};
 use seawall::format::superblock::Superblock;
 use seawall::format::{PAGE, segment};
+use seawall::inspect::verify_on;
 use seawall::io::Disk;
 use seawall::io::sim::{Rng, SimDisk};
-use seawall::{Batch, Error, Label, Lsn, Options, SegmentId, verify_on};
+use seawall::{Batch, Error, Label, Lsn, Options, SegmentId};
 use seawall_test_support::common::open;
 use seawall_test_support::damage::{Files, Outcome, Records, disk_of, examine, files_of, segments};
 

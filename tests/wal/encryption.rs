@@ -306,10 +306,10 @@ fn groups_verify_without_their_key_or_codec() {
         batch.set(1, Field::ALL[1], Position::default(), MARKER).unwrap();
         log.commit(batch).unwrap();
         drop(log);
-        let report = groups::verify(dir.path()).unwrap();
+        let report = groups::inspect::verify(dir.path()).unwrap();
         assert_eq!((report.verdict(), report.groups), (Verdict::Whole, 2), "{report}");
         assert!(report.to_string().contains("not checked: the groups' states"), "{report}");
-        let report = groups::verify_on(&open_log(dir.path()).unwrap(), &options, |_| {}).unwrap();
+        let report = groups::inspect::verify_on(&open_log(dir.path()).unwrap(), &options, |_| {}).unwrap();
         assert!(report.verdict() == Verdict::Whole && report.unchecked.is_empty(), "{report}");
     }
 }
@@ -382,7 +382,7 @@ fn reencrypt_converts_a_log_without_groups() {
         assert_eq!(log.groups(), [0; 0]);
     }
     assert_eq!(files_with(dir.path(), MARKER), [""; 0]);
-    assert_eq!(groups::verify(dir.path()).unwrap().verdict(), Verdict::Whole);
+    assert_eq!(groups::inspect::verify(dir.path()).unwrap().verdict(), Verdict::Whole);
 }
 
 fn ids_in(file: &KeyFile) -> Vec<KeyId> {

@@ -72,7 +72,7 @@ fn open_and_dump_log(dir: &Path, mmap: bool) -> (Wal, String) {
 }
 
 fn open_and_dump_groups(dir: &Path) -> (GroupLog, String) {
-    let verdict = seawall::groups::verify(dir).unwrap().verdict();
+    let verdict = seawall::groups::inspect::verify(dir).unwrap().verdict();
     let log = GroupOptions::new().wal(options()).open(dir).unwrap();
     let found = format!("{verdict:?}\n{}", groups(&log));
     (log, found)

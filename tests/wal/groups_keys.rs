@@ -8,10 +8,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use seawall::error::DecodeError;
+use seawall::groups::inspect::verify_on;
 use seawall::groups::repair::DropPlan;
 use seawall::groups::{
     EntryKind, Error, Field, GroupLog, GroupOptions, KEY_OVERHEAD, KeyLimit, KeyScope, MAX_KEY_LEN,
-    MAX_VALUE_LEN, Position, ScanOrder, State, WriteBatch, verify_on,
+    MAX_VALUE_LEN, Position, ScanOrder, State, WriteBatch,
 };
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::test_runner::{RngSeed, TestRunner};
+use seawall::groups::inspect::GroupView;
 use seawall::groups::{
-    EntryKind, Error, Field, GroupLog, GroupOptions, GroupView, KeyScope, Position, ScanOrder, Space, State,
-    WriteBatch,
+    EntryKind, Error, Field, GroupLog, GroupOptions, KeyScope, Position, ScanOrder, Space, State, WriteBatch,
 };
 use seawall::io::sim::SimDisk;
 use seawall::{Flush, LogView, Options};

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::error::RepairProblem;
+use seawall::groups::inspect::verify_on;
 use seawall::groups::repair::{CopyPlan, DropPlan, RepairPlan, Rules};
-use seawall::groups::{Entry, Error, Field, GroupLog, GroupOptions, Position, State, verify_on};
+use seawall::groups::{Entry, Error, Field, GroupLog, GroupOptions, Position, State};
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall::repair::{Choice, Consent, Diagnosis, Plan, Request, undo};

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use seawall::format::DATA_START;
-use seawall::groups::{GroupLog, GroupOptions, verify_on};
+use seawall::groups::inspect::verify_on;
+use seawall::groups::{GroupLog, GroupOptions};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Fate, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::repair::{Choice, Plan, undo};
@@ -397,7 +398,7 @@ fn a_backup_has_the_shrunk_files() {
     let dir = tempfile::tempdir().unwrap();
     let report = log.backup(dir.path()).unwrap();
     assert!(report.bytes <= log.wal().stats().disk_bytes);
-    assert_eq!(seawall::groups::verify(dir.path()).unwrap().verdict(), Verdict::Whole);
+    assert_eq!(seawall::groups::inspect::verify(dir.path()).unwrap().verdict(), Verdict::Whole);
     assert_eq!(check_entries(&GroupLog::open(dir.path()).unwrap()), 240);
 }
 
@@ -433,13 +434,13 @@ fn corruption_in_a_shrunk_segment_is_found_and_can_be_cut() {
         let mut bytes = disk.take(&names[1]).unwrap();
         bytes[offset] ^= 1;
         disk.put(&names[1], bytes);
-        let report = seawall::verify_on(&on(&disk)).unwrap();
+        let report = seawall::inspect::verify_on(&on(&disk)).unwrap();
         assert!(!report.problems.is_empty(), "offset {offset}");
         assert!(report.problems.iter().all(|problem| problem.file.ends_with(&names[1])), "{report}");
         let before = files_of(&disk);
         let copies = on(&SimDisk::new());
         Plan::of(&on(&disk), Choice::Cut).unwrap().apply(Some(&copies)).unwrap();
-        assert!(seawall::verify_on(&on(&disk)).unwrap().is_ok(), "offset {offset}");
+        assert!(seawall::inspect::verify_on(&on(&disk)).unwrap().is_ok(), "offset {offset}");
         assert!((200..240).contains(&check_entries(&open(&disk.kill()))), "offset {offset}");
         undo(&on(&disk), &copies).unwrap();
         assert!(files_of(&disk) == before, "offset {offset}");

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use seawall::format::PAGE;
+use seawall::inspect::verify_on;
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
-use seawall::{Compression, Error, Lsn, Options, TailPolicy, Wal, verify_on};
+use seawall::{Compression, Error, Lsn, Options, TailPolicy, Wal};
 use seawall_test_support::search::sized;
 
 fn options() -> Options {

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use seawall::{Options, Result, SegmentId, SegmentReader, Summarizer, Summary, Wal};
+use seawall::inspect::SegmentReader;
+use seawall::{Options, Result, SegmentId, Summarizer, Summary, Wal};
 use seawall_test_support::raw_records;
 
 /// A summarizer whose summaries encode the segment id.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use seawall::groups::GroupView;
+use seawall::groups::inspect::GroupView;
 use seawall::io::Disk;
 use seawall::streams::{Error, Keep, StreamInfo};
 use seawall::{Flush, LogView};

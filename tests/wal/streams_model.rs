@@ -402,7 +402,7 @@ impl Run {
     }
 
     fn has_corruption(&self) -> bool {
-        !seawall::verify_on(&self.env.as_disk()).unwrap().is_ok() || !self.env.verify().is_empty()
+        !seawall::inspect::verify_on(&self.env.as_disk()).unwrap().is_ok() || !self.env.verify().is_empty()
     }
 
     /// Corrupts a record, and repairs the log by truncating it there.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-use seawall::groups::{Error as GroupError, GroupOptions, GroupView, WriteBatch};
+use seawall::groups::inspect::GroupView;
+use seawall::groups::{Error as GroupError, GroupOptions, WriteBatch};
 use seawall::streams::{Error, Stream, StreamInfo, Streams};
 use seawall::{LogView, Options};
 use seawall_test_support::golden;

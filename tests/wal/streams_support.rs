@@ -65,7 +65,7 @@ impl Env {
 
     /// The problems that a verification finds in the groups.
     pub fn verify(&self) -> Vec<seawall::groups::Error> {
-        seawall::groups::verify_on(&self.as_disk(), &self.options(), |_| {}).unwrap().problems
+        seawall::groups::inspect::verify_on(&self.as_disk(), &self.options(), |_| {}).unwrap().problems
     }
 
     pub fn as_disk(&self) -> Arc<dyn Disk> {

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use seawall::format::DATA_START;
-use seawall::groups::{GroupOptions, GroupView};
+use seawall::groups::GroupOptions;
+use seawall::groups::inspect::GroupView;
+use seawall::inspect::SegmentReader;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, Rng, SimDisk, Trigger};
 use seawall::io::{Access, Disk, write_all_at};
-use seawall::{Batch, Error, Flush, LogView, Options, SegmentReader, SubmitOptions, Wal};
+use seawall::{Batch, Error, Flush, LogView, Options, SubmitOptions, Wal};
 use seawall_test_support::common::{open, options};
 use seawall_test_support::search::{seeds, sized};
 
@@ -221,7 +223,7 @@ fn view_is_stable_while_block_grows() {
     let view = LogView::open_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>)).unwrap();
     write(&[2; 9_000]);
     let segment = view.segments().last().unwrap();
-    let lsns = |heads: &mut dyn Iterator<Item = seawall::Result<seawall::RecordHead>>| {
+    let lsns = |heads: &mut dyn Iterator<Item = seawall::Result<seawall::inspect::RecordHead>>| {
         heads.map(|head| head.unwrap().lsn).skip(1).collect::<Vec<_>>()
     };
     assert_eq!(lsns(&mut segment.heads()), seen);

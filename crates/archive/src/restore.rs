@@ -302,7 +302,7 @@ impl<'a> Plan<'a> {
             }
             // A segment that was corrupt when it was archived may stop the replay.
             if log.segments.iter().any(|segment| segment.stored_len() > segment.len)
-                && let Some(corrupt) = seawall::damage_under(&disk, &superblock)?.first()
+                && let Some(corrupt) = seawall::inspect::damage_under(&disk, &superblock)?.first()
             {
                 let ends = self.catalog.points().iter().map(|point| point.end);
                 let before = ends.filter(|end| *end <= corrupt.lsns.start).max().unwrap_or(Lsn::ZERO);

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use seawall::error::Corruption;
-use seawall::{Error, LogView, Lsn, SegmentReader};
+use seawall::inspect::SegmentReader;
+use seawall::{Error, LogView, Lsn};
 use serde_json::json;
 
 use crate::exit_status::Health;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use seawall::LogView;
-use seawall::groups::GroupView;
+use seawall::groups::inspect::GroupView;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 use seawall::raft::Recovered;
 use seawall::streams::StreamInfo;

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use indicatif::HumanBytes;
 use seawall::groups::{GroupOptions, PurgeReport};
-use seawall::{LogView, Options, SegmentReader};
+use seawall::inspect::SegmentReader;
+use seawall::{LogView, Options};
 use serde_json::json;
 
 use crate::disk_usage::DiskUsage;

@@ -5,8 +5,10 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use seawall::format::encrypted;
-use seawall::groups::{GroupView, KeyScope, LABEL_KINDS};
-use seawall::{Error, Label, LogView, Lsn, RecordHead, SegmentReader};
+use seawall::groups::inspect::GroupView;
+use seawall::groups::{KeyScope, LABEL_KINDS};
+use seawall::inspect::{RecordHead, SegmentReader};
+use seawall::{Error, Label, LogView, Lsn};
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -245,7 +247,9 @@ impl DisplayRecord {
         }
         let said = match kind {
             #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-            Kind::Raft if self.encoded_by.is_none() => seawall::raft::RaftView::describe(label, payload),
+            Kind::Raft if self.encoded_by.is_none() => {
+                seawall::raft::inspect::RaftView::describe(label, payload)
+            }
             Kind::Raft | Kind::Groups => GroupView::describe(label).map(|said| (said, payload)),
             Kind::Records => None,
         };

@@ -21,7 +21,7 @@ pub(crate) fn decode(label: Label, payload: &[u8]) -> Option<ReplicaEntry<'_>> {
     use seawall_replica::admin::{describe_conf_change, describe_entry};
 
     // Records other than entries have no data here.
-    let (about, data) = seawall::raft::RaftView::describe(label, payload)?;
+    let (about, data) = seawall::raft::inspect::RaftView::describe(label, payload)?;
     let describe = if about.ends_with("a change of members") { describe_conf_change } else { describe_entry };
     describe(data).map(|entry| ReplicaEntry { text: entry.text, command: entry.command })
 }

@@ -5,9 +5,11 @@ use std::path::Path;
 
 use seawall::error::Corruption;
 use seawall::format::superblock::Checkpoint;
-use seawall::groups::{ContentProblem, Error as GroupError, Field, GroupView, LABEL_KINDS, ReadableGroups};
+use seawall::groups::inspect::{GroupView, ReadableGroups};
+use seawall::groups::{ContentProblem, Error as GroupError, Field, LABEL_KINDS};
+use seawall::inspect::{RecordHead, SegmentReader};
 use seawall::repair::Layer;
-use seawall::{Batch, Error, LogView, Lsn, RecordHead, SegmentReader};
+use seawall::{Batch, Error, LogView, Lsn};
 
 use crate::corruption::Damage;
 use crate::failure::Failure;
@@ -26,7 +28,7 @@ pub(crate) enum Kind {
 /// The groups of a log: Raft groups, or groups of another protocol that the CLI cannot interpret.
 pub(crate) enum Groups {
     #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-    Raft(seawall::raft::RaftView),
+    Raft(seawall::raft::inspect::RaftView),
     Plain(GroupView),
 }
 
@@ -203,7 +205,8 @@ pub(crate) fn files_of_raft(_: &Path) -> Option<Layer> {
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn has_groups_of_raft(log: &LogView) -> bool {
-    use seawall::raft::{Error as RaftError, RaftView};
+    use seawall::raft::Error as RaftError;
+    use seawall::raft::inspect::RaftView;
     let is_foreign = |e: &RaftError| matches!(e, RaftError::Content { .. });
     let Ok((groups, wrong)) = GroupView::salvage(log) else { return false };
     // A Raft group is created with its members, in field 5. Only an incomplete one can lack them.
@@ -270,7 +273,8 @@ pub(crate) fn groups(kind: Kind, log: &LogView) -> Result<(Option<Groups>, Vec<S
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn groups_of_raft(view: GroupView, problems: Vec<GroupError>) -> (Option<Groups>, Vec<String>) {
-    use seawall::raft::{Error as RaftError, RaftView};
+    use seawall::raft::Error as RaftError;
+    use seawall::raft::inspect::RaftView;
     let (groups, wrong) = RaftView::of_salvaged(view, problems);
     let told = |e: &&RaftError| !matches!(e, RaftError::Log(Error::Corruption(_)));
     (Some(Groups::Raft(groups)), wrong.iter().filter(told).map(ToString::to_string).collect())

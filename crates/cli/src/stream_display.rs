@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use seawall::groups::GroupView;
+use seawall::groups::inspect::GroupView;
+use seawall::inspect::RecordHead;
 use seawall::streams::StreamInfo;
-use seawall::{Label, LogView, Lsn, RecordHead};
+use seawall::{Label, LogView, Lsn};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;

@@ -248,7 +248,7 @@ pub(crate) fn verify_disk(disk: &Arc<dyn Disk>) -> Result<Verified, Failure> {
         Ok(log) => log,
         // The groups are skipped, so only a verdict of corruption can be trusted.
         Err(e) => {
-            let found = of_records(seawall::verify_on_with(disk, progress())?, None)?;
+            let found = of_records(seawall::inspect::verify_on_with(disk, progress())?, None)?;
             return if found.verdict == Verdict::Damaged { Ok(found) } else { Err(e.into()) };
         }
     };
@@ -260,7 +260,7 @@ pub(crate) fn verify_disk(disk: &Arc<dyn Disk>) -> Result<Verified, Failure> {
             Kind::Groups => break verify_groups(disk, &log, progress())?,
             Kind::Records => {}
         }
-        let report = seawall::verify_on_with(disk, progress())?;
+        let report = seawall::inspect::verify_on_with(disk, progress())?;
         if space_usage::may_be_of_groups(report.max_label_kind()) {
             kind = space_usage::certain_kind(disk.path(), &log)?;
         }
@@ -306,7 +306,7 @@ fn verify_groups(
     log: &LogView,
     progress: impl FnMut(VerifyProgress),
 ) -> Result<Verified, Failure> {
-    let found = seawall::groups::verify_from(Some(log), disk, &open_log_view::options(), progress)?;
+    let found = seawall::groups::inspect::verify_from(Some(log), disk, &open_log_view::options(), progress)?;
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: None, problems };
@@ -322,7 +322,7 @@ fn verify_raft(
 ) -> Result<Verified, Failure> {
     use seawall::raft::RaftOptions;
     let options = RaftOptions::new().wal(open_log_view::options());
-    let found = seawall::raft::verify_from(Some(log), disk, &options, progress)?;
+    let found = seawall::raft::inspect::verify_from(Some(log), disk, &options, progress)?;
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: Some(found.snapshots), problems };

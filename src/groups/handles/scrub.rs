@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::group::Group;
 use super::shared::Shared;
+use crate::Error as LogError;
 use crate::groups::purge::purger::WriteKind;
 use crate::groups::purge::replace_corrupt_entry::seal;
 use crate::groups::store::read::entry_kind;
@@ -20,7 +21,7 @@ use crate::io::uncached::{Pace, Uncached};
 use crate::util::counter::Counter;
 use crate::util::trace::event;
 use crate::util::yielding::yielding;
-use crate::{Error as LogError, SegmentReader};
+use crate::wal::segment::SegmentReader;
 
 /// The result of one pass of the scrubber.
 #[derive(Clone, Debug, Default)]

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 
 use super::replay::{Salvaged, salvage};
+use crate::LogView;
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::summary::builder::States;
 use crate::groups::types::error::Result;
 use crate::groups::types::field::Field;
 use crate::groups::types::position::Position;
-use crate::{LogView, SegmentReader};
+use crate::wal::segment::SegmentReader;
 
 /// The current position of `field`, for each group in which the log proves it.
 ///

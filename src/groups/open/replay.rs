@@ -39,7 +39,8 @@ use crate::groups::types::key_types::MAX_KEY_LEN;
 use crate::util::trace::event;
 use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
-use crate::{Label, Lsn, SegmentReader, Summary};
+use crate::wal::segment::SegmentReader;
+use crate::{Label, Lsn, Summary};
 
 /// A segment without a footer is scanned in parallel pieces of at least this size.
 const MIN_PIECE: u64 = 2 << 20;

@@ -16,8 +16,8 @@ use crate::groups::table::GroupTable;
 use crate::groups::types::error::Error;
 use crate::repair::later_writes::is_relocation;
 use crate::util::yielding::yielding;
-use crate::wal::segment::ReserveDemand;
-use crate::{Label, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
+use crate::wal::segment::{ReserveDemand, SegmentReader};
+use crate::{Label, SegmentId, StreamRange, Summarizer, Summary};
 
 /// Builds the summaries of sealed segments and replaces the groups' in-memory entry positions with
 /// those in each summary.

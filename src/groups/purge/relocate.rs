@@ -40,10 +40,10 @@ use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::position::Position;
 use crate::groups::types::state::EntryKind;
 use crate::util::yielding::yielding;
-use crate::wal::segment::BlockTimes;
+use crate::wal::segment::{BlockTimes, SegmentReader};
 use crate::{
-    Batch, Label, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange,
-    SubmitOptions, Ticket, Wal,
+    Batch, Label, Lsn, Placement, Record, SegmentId, SegmentInfo, StoredRecord, StreamRange, SubmitOptions,
+    Ticket, Wal,
 };
 
 /// The maximum batch size, unless a single record is larger. It bounds how long a commit waits for

@@ -53,7 +53,8 @@ use crate::groups::summary::changes::{Change, Changes};
 use crate::groups::table::shared_group::SharedGroup;
 use crate::groups::types::position::Position;
 use crate::groups::types::state::EntryKind;
-use crate::{Batch, Error as LogError, Lsn, Placement, Record, SegmentReader, StoredRecord};
+use crate::wal::segment::SegmentReader;
+use crate::{Batch, Error as LogError, Lsn, Placement, Record, StoredRecord};
 
 /// An entry being relocated.
 pub(super) struct Piece {

@@ -26,7 +26,8 @@ use crate::groups::table::shared_group::SharedGroup;
 use crate::groups::types::error::Error;
 use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::position::Position;
-use crate::{Batch, Label, Lsn, Placement, Record, SegmentReader, StoredRecord};
+use crate::wal::segment::SegmentReader;
+use crate::{Batch, Label, Lsn, Placement, Record, StoredRecord};
 
 /// A key whose record is to be rewritten.
 pub(super) struct LiveKey {

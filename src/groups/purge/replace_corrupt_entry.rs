@@ -36,8 +36,8 @@ use crate::groups::types::position::Position;
 use crate::groups::types::state::EntryKind;
 use crate::util::clock::seconds;
 use crate::util::trace::event;
-use crate::wal::segment::Remains;
-use crate::{Batch, Codec, Error as LogError, Lsn, SegmentId, SegmentReader, StoredRecord, Wal};
+use crate::wal::segment::{Remains, SegmentReader};
+use crate::{Batch, Codec, Error as LogError, Lsn, SegmentId, StoredRecord, Wal};
 
 /// No record was written before this Unix time, so a lower timestamp must be corrupt.
 const EARLIEST_DATE: u32 = 1_700_000_000;

@@ -28,8 +28,8 @@ use crate::groups::summary::decode::Effects;
 use crate::groups::types::error::Result;
 use crate::groups::types::position::Position;
 use crate::groups::types::state::EntryKind;
-use crate::wal::segment::Remains;
-use crate::{Error as LogError, Lsn, SegmentId, SegmentReader, StoredRecord};
+use crate::wal::segment::{Remains, SegmentReader};
+use crate::{Error as LogError, Lsn, SegmentId, StoredRecord};
 
 /// The result of reading an entry for relocation.
 pub(super) enum Read {

@@ -41,8 +41,8 @@ use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::position::Position;
 use crate::util::yielding::yielding;
-use crate::wal::segment::{BlockTimes, ShrunkFile, TOMBSTONE};
-use crate::{Batch, Label, Lsn, SegmentInfo, SegmentReader, Summary};
+use crate::wal::segment::{BlockTimes, SegmentReader, ShrunkFile, TOMBSTONE};
+use crate::{Batch, Label, Lsn, SegmentInfo, Summary};
 
 /// The size at which a block is written. It bounds how long a commit's sync waits for one.
 const BLOCK_BYTES: u64 = 256 << 10;

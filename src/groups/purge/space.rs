@@ -28,8 +28,9 @@ use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::groups::types::error::Result;
 use crate::util::yielding::yielding;
 use crate::wal::manager::ShrinkEpoch;
+use crate::wal::segment::SegmentReader;
 use crate::wal::segment_list::SegmentLayout;
-use crate::{Batch, Label, Lsn, SegmentId, SegmentInfo, SegmentReader, Wal};
+use crate::{Batch, Label, Lsn, SegmentId, SegmentInfo, Wal};
 
 /// Space usage of a log. See [`GroupLog::space`](crate::groups::GroupLog::space).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

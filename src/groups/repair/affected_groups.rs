@@ -10,12 +10,13 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::LogView;
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
 use crate::groups::open::replay::of_segments;
 use crate::groups::summary::SegmentSummary;
 use crate::groups::types::error::Result;
 use crate::repair::Diagnosis;
-use crate::{LogView, SegmentReader};
+use crate::wal::segment::SegmentReader;
 
 /// Fails unless the log opens, and each corrupt segment has a valid footer.
 pub(super) fn check(diagnosis: &Diagnosis) -> Result<()> {

@@ -19,7 +19,8 @@ use crate::groups::types::field::Field;
 use crate::groups::types::position::Position;
 use crate::groups::types::state::{Root, Start, State};
 use crate::repair::{FilePatch, PlainRecord};
-use crate::{LogView, Lsn, SegmentId, SegmentReader};
+use crate::wal::segment::SegmentReader;
+use crate::{LogView, Lsn, SegmentId};
 
 /// The log under repair, and its sources.
 #[derive(Clone, Copy, Debug)]

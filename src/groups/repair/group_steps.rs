@@ -20,7 +20,8 @@ use crate::groups::types::state::State;
 use crate::groups::types::stream_tag;
 use crate::repair::{Diagnosis, Only, Replacements};
 use crate::wal::manager::Mark;
-use crate::{LogView, Lsn, SegmentId, SegmentReader};
+use crate::wal::segment::SegmentReader;
+use crate::{LogView, Lsn, SegmentId};
 
 /// The plan for the groups of a corrupt log.
 #[derive(Debug)]

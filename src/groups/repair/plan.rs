@@ -31,12 +31,14 @@ use crate::format::DATA_START;
 use crate::groups::handles::log::GroupLog;
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::options::GroupOptions;
+use crate::inspect::verify_on;
 use crate::io::Disk;
 use crate::repair::{
     Consent, Diagnosis, Layer, Marks, OfflineLog, Only, Repaired, Repairing, Salvage, SpaceNeeded,
 };
 use crate::report::Cut;
-use crate::{LogView, Lsn, SegmentReader, verify_on};
+use crate::wal::segment::SegmentReader;
+use crate::{LogView, Lsn};
 
 /// A source that is in use may release an entry or a snapshot while it is read.
 const SOURCE_READS: usize = 4;

@@ -26,7 +26,8 @@ use crate::groups::types::field::Field;
 use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::state::State;
 use crate::wal::recovery::SalvagedChain;
-use crate::{Label, LogView, Lsn, SegmentReader};
+use crate::wal::segment::SegmentReader;
+use crate::{Label, LogView, Lsn};
 
 /// The parts of one group that unreadable records may have changed.
 #[derive(Clone, Debug, Default)]

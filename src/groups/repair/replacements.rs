@@ -9,7 +9,8 @@ use crate::groups::codec::{Kind, label};
 use crate::groups::summary::SegmentSummary;
 use crate::groups::summary::builder::summarize;
 use crate::repair::{PlainRecord, Replacements};
-use crate::{Label, Lsn, SegmentReader};
+use crate::wal::segment::SegmentReader;
+use crate::{Label, Lsn};
 
 fn footer_of(segment: &SegmentReader) -> Option<SegmentSummary> {
     SegmentSummary::decode(segment.id(), &segment.summary()?).ok()

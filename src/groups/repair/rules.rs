@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::draft::{Context, Draft};
 use super::source::StoredGroup;
 use crate::error::Corruption;
-use crate::groups::offline::verify::problems_of_groups;
+use crate::groups::inspect::verify::problems_of_groups;
 use crate::groups::table::shared_group::GroupContents;
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::state::State;

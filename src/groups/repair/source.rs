@@ -18,8 +18,8 @@ use crate::groups::types::state::EntryKind;
 use crate::groups::types::stream_tag;
 use crate::io::Disk;
 use crate::repair::{Diagnosis, FilePatch, Request};
-use crate::wal::segment::BlockTimes;
-use crate::{Error as LogError, LogView, Lsn, Options, Record, SegmentReader};
+use crate::wal::segment::{BlockTimes, SegmentReader};
+use crate::{Error as LogError, LogView, Lsn, Options, Record};
 
 /// The number of entries before and after an entry to be copied that must be equal in the corrupt
 /// log and the source log, if readable.

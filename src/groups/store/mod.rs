@@ -27,7 +27,8 @@ use super::types::state::State;
 use crate::util::counter::Counter;
 use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
-use crate::{Error as LogError, Lsn, Options, SegmentReader, Summarizer, Wal};
+use crate::wal::segment::SegmentReader;
+use crate::{Error as LogError, Lsn, Options, Summarizer, Wal};
 use shrinking::Shrinking;
 
 /// The log and its groups.

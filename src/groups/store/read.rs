@@ -13,7 +13,8 @@ use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::state::EntryKind;
-use crate::{Label, Lsn, Reader, Record, SegmentReader, StoredRecord, StreamRange};
+use crate::wal::segment::SegmentReader;
+use crate::{Label, Lsn, Reader, Record, StoredRecord, StreamRange};
 
 /// The number of positions that are looked up per acquisition of the group's lock.
 const STRIDE: u64 = 256;

@@ -26,8 +26,8 @@ use crate::groups::types::position::Position;
 use crate::groups::types::state::{Root, Start, State};
 use crate::util::size_conversions::{at_most, in_header};
 use crate::util::yielding::yielding;
-use crate::wal::segment::TOMBSTONE;
-use crate::{Batch, Label, Lsn, RecordHead, SegmentReader, Summary};
+use crate::wal::segment::{RecordHead, SegmentReader, TOMBSTONE};
+use crate::{Batch, Label, Lsn, Summary};
 
 /// The source of the groups' states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,8 @@
 
 use crate::groups::index::{SegmentPositions, Width};
 use crate::groups::types::error::{Error, Result};
-use crate::{Lsn, SegmentId, SegmentReader};
+use crate::wal::segment::SegmentReader;
+use crate::{Lsn, SegmentId};
 
 /// The positions that were added so far.
 #[derive(Debug)]

@@ -12,6 +12,7 @@ use parking_lot::RwLock;
 
 use super::keys::KeyTable;
 use super::tombstones::Tombstones;
+use crate::Lsn;
 use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::index::location::RecordLocation;
@@ -26,7 +27,7 @@ use crate::groups::types::position::Position;
 use crate::groups::types::state::{Root, Start, State};
 use crate::groups::types::stream_tag::end_offset;
 use crate::util::prefetch::{LINE, prefetch};
-use crate::{Lsn, RecordHead};
+use crate::wal::segment::RecordHead;
 
 /// The number of keys that are visited per acquisition of a group's lock.
 const KEY_STRIDE: usize = 1024;

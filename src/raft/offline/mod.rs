@@ -2,12 +2,13 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `view`, `verify` | reading and checking a log without opening it |
+//! | `inspect`, with `view` and `verify` | reading and checking a log without opening it |
 //! | `repair`, `repair_rules` | repairs, and the rules that Raft adds to their plan |
 //! | `lost_quorum` | forcing a new membership |
 //! | `restore` | restoring a whole cluster from copies of its logs |
 //! | `migration` | copying a node from another store, exactly once |
 
+pub mod inspect;
 pub mod lost_quorum;
 pub mod migration;
 pub mod repair;

@@ -16,15 +16,17 @@ use std::sync::Arc;
 
 use super::view::RaftView;
 use crate::error::{CorruptionReason, Error as LogError};
+use crate::groups::Position;
+use crate::groups::inspect::{GroupView, ReadableGroups};
 use crate::groups::raft_interface::{Problem, Verified, field_positions, verify_groups};
-use crate::groups::{GroupView, Position, ReadableGroups};
+use crate::inspect::verify_on_with;
 use crate::io::Disk;
 use crate::raft::error::{Error, Result};
 use crate::raft::store::codec::state_fields::SNAPSHOT;
 use crate::raft::store::options::RaftOptions;
 use crate::raft::store::snapshot::{self, SnapshotFiles, is_snapshot};
 use crate::raft::store::state::SnapshotRef;
-use crate::{LogView, Verdict, VerifyProgress, VerifyReport, open_log, verify_on_with};
+use crate::{LogView, Verdict, VerifyProgress, VerifyReport, open_log};
 
 /// The result of [`verify`].
 #[derive(Clone, Debug)]

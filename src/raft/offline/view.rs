@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::error::LogUuid;
-use crate::groups::GroupView;
+use crate::groups::inspect::GroupView;
 use crate::groups::raft_interface::{GroupContents, Kind};
 use crate::io::Disk;
 use crate::raft::error::{Error, Result};
@@ -15,7 +15,8 @@ use crate::raft::store::state::SnapshotRef;
 use crate::raft::store::storage::Recovered;
 use crate::raft::store::validate_batch;
 use crate::wal::codec::cipher::KeyUsage;
-use crate::{Label, LogView, RecordHead};
+use crate::wal::segment::RecordHead;
+use crate::{Label, LogView};
 
 /// A point-in-time view of the groups in a log.
 #[derive(Debug)]

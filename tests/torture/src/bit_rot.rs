@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use fastrand::Rng;
-use seawall::groups::GroupView;
+use seawall::groups::inspect::GroupView;
 use seawall::{LogView, Verdict};
 
 use crate::Fallible;

@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use seawall::LogView;
-use seawall::groups::{self, GroupView};
-use seawall::raft::{self, RaftView};
+use seawall::groups::inspect::GroupView;
+use seawall::groups::{self};
+use seawall::raft::inspect::RaftView;
+use seawall::raft::{self};
 use seawall::repair::{Choice, Plan};
 use seawall_archive::{Archiver, Directory, Moment};
 use seawall_test_support::raft::conf;
@@ -41,9 +43,9 @@ pub(crate) const CASES: &[Case] = &[
     case("verify", ALL, |run| {
         let (disk, options) = (disk(&run.dir()), run.kind.options());
         run.measure(&verify_job(run), || match run.kind.layer {
-            Layer::Plain => drop(seawall::verify_on(&disk).unwrap()),
-            Layer::Raft => drop(raft::verify_on(&disk, &raft_options(options), |_| {}).unwrap()),
-            _ => drop(groups::verify_on(&disk, &options, |_| {}).unwrap()),
+            Layer::Plain => drop(seawall::inspect::verify_on(&disk).unwrap()),
+            Layer::Raft => drop(raft::inspect::verify_on(&disk, &raft_options(options), |_| {}).unwrap()),
+            _ => drop(groups::inspect::verify_on(&disk, &options, |_| {}).unwrap()),
         })
     }),
     case("plan to truncate a corrupt log", "plain", |run| {

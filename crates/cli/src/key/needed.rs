@@ -43,8 +43,8 @@ pub(super) fn needs(dir: &Path) -> Result<Needs, Failure> {
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn needs_of(dir: &Path, log: &LogView) -> Result<Needs, Failure> {
-    use seawall::groups::GroupView;
-    use seawall::raft::RaftView;
+    use seawall::groups::inspect::GroupView;
+    use seawall::raft::inspect::RaftView;
 
     use crate::space_usage::{Kind, kind};
 

@@ -14,7 +14,8 @@ mod text;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use seawall::{Error, LogView, SegmentReader};
+use seawall::inspect::SegmentReader;
+use seawall::{Error, LogView};
 use serde_json::{Value, json};
 
 pub(crate) use self::command::{Args, run};

@@ -4,7 +4,8 @@
 use std::path::Path;
 
 use seawall::LostData;
-use seawall::groups::{GroupOptions, GroupView};
+use seawall::groups::GroupOptions;
+use seawall::groups::inspect::GroupView;
 use seawall::raft::RaftOptions;
 use seawall::repair::OfflineLog;
 use serde_json::json;

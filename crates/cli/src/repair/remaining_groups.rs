@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use seawall::format::segment::shrink_count;
-use seawall::groups::{GroupView, KeyScope};
+use seawall::groups::KeyScope;
+use seawall::groups::inspect::GroupView;
 use seawall::{LogView, Lsn};
 use serde_json::{Value, json};
 
@@ -158,7 +159,7 @@ fn of_groups(log: &LogView) -> Result<Groups, String> {
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn of_raft(dir: &Path, log: &LogView) -> Result<Groups, String> {
-    use seawall::raft::RaftView;
+    use seawall::raft::inspect::RaftView;
     let failed = |e: seawall::raft::Error| e.to_string();
     let (view, incomplete) = RaftView::with_incomplete(log).map_err(failed)?;
     let disk = seawall::open_log(dir).map_err(|e| e.to_string())?;

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use seawall::error::CorruptionReason;
-use seawall::{Error, LogView, Lsn, RecordHead, SegmentReader};
+use seawall::inspect::{RecordHead, SegmentReader};
+use seawall::{Error, LogView, Lsn};
 
 use crate::exit_status::Health;
 use crate::failure::Failure;

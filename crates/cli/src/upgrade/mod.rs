@@ -94,7 +94,7 @@ fn rewrite_groups(at: &Path, node: Option<u64>, groups: &Groups<'_>, plan: &Plan
 /// Rejects a corrupt log, because after the conversion its corruption would look like absent data.
 fn check_intact(old: &Arc<dyn Disk>) -> Result<(), Failure> {
     let bar = style::byte_bar("verifying the old log");
-    let report = seawall::verify_on_with(old, |at| {
+    let report = seawall::inspect::verify_on_with(old, |at| {
         bar.set_length(at.total);
         bar.set_position(at.done);
     });

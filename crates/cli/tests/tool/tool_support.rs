@@ -93,7 +93,8 @@ pub fn segments(dir: &Path) -> Vec<PathBuf> {
 pub fn damage_an_entry(dir: &Path, segment: usize) {
     let log = seawall::LogView::open(dir).unwrap();
     let segment = &log.segments()[segment];
-    let of_group_8 = |head: &seawall::RecordHead| head.label.is_some_and(|l| l.stream == 8 && l.sequence > 1);
+    let of_group_8 =
+        |head: &seawall::inspect::RecordHead| head.label.is_some_and(|l| l.stream == 8 && l.sequence > 1);
     let head = segment.heads().map(Result::unwrap).find(of_group_8).unwrap();
     let payload = usize::try_from(head.lsn.distance_from(segment.first_lsn()).unwrap()).unwrap() + 8192 + 100;
     edit(&dir.join(segment.file_name()), |bytes| bytes[payload] ^= 4);

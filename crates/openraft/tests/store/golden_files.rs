@@ -61,7 +61,7 @@ async fn see(log: &Log) -> String {
 
 /// Opens the directory, and returns the verdict of `verify` and the contents as text.
 async fn open(dir: &Path) -> (Log, String) {
-    let verdict = groups::verify(dir).unwrap().verdict();
+    let verdict = groups::inspect::verify(dir).unwrap().verdict();
     let options = LogOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(32 << 10));
     let log = options.open(dir).unwrap();
     let found = format!("{verdict:?}\n{}", see(&log).await);

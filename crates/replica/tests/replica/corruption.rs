@@ -7,7 +7,8 @@ use std::time::Duration;
 use seawall::Verdict;
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{RaftOptions, verify_on};
+use seawall::raft::RaftOptions;
+use seawall::raft::inspect::verify_on;
 use seawall_replica::HostOptions;
 use tokio::time::sleep;
 

@@ -143,9 +143,10 @@ async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
 /// Overwrites bytes in the payload of the newest command.
 fn corrupt_newest_command(dir: &Path) {
     let view = LogView::open(dir).unwrap();
-    let is_command = |head: &seawall::RecordHead| head.payload_len > 500 && head.label.unwrap().kind < 0xc0;
+    let is_command =
+        |head: &seawall::inspect::RecordHead| head.payload_len > 500 && head.label.unwrap().kind < 0xc0;
     let newest_in = |segment| {
-        Some((segment, seawall::SegmentReader::heads(segment).flatten().filter(is_command).last()?))
+        Some((segment, seawall::inspect::SegmentReader::heads(segment).flatten().filter(is_command).last()?))
     };
     let (segment, head) = view.segments().iter().rev().find_map(newest_in).unwrap();
     let mut file = std::fs::File::options().write(true).open(segment.path()).unwrap();

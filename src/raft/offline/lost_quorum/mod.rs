@@ -67,7 +67,7 @@ use ::raft::eraftpb::HardState;
 use super::repair_rules::files_beside_the_log;
 use super::view::RaftView;
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
-use crate::groups::GroupView;
+use crate::groups::inspect::GroupView;
 use crate::io::Disk;
 use crate::raft::error::Error;
 use crate::raft::store::batch::WriteBatch;
@@ -75,7 +75,8 @@ use crate::raft::store::log::RaftLog;
 use crate::raft::store::member_id::{check_member, stored_member};
 use crate::raft::store::options::RaftOptions;
 use crate::repair::{OfflineLog, Repaired};
-use crate::{Flush, LogView, SegmentReader};
+use crate::wal::segment::SegmentReader;
+use crate::{Flush, LogView};
 
 pub use crate::raft::store::state::ForcedConf;
 #[doc(hidden)]

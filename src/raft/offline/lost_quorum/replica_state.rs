@@ -16,7 +16,8 @@ use crate::raft::store::codec::entry;
 use crate::raft::store::log::RaftLog;
 use crate::raft::store::reconcile_state_machine::check_conf_state;
 use crate::raft::store::storage::Recovered;
-use crate::{LogView, Lsn, SegmentReader};
+use crate::wal::segment::SegmentReader;
+use crate::{LogView, Lsn};
 
 /// The start of the context of each entry that a recovery appends.
 pub(super) const RECOVERY_CONTEXT: &str = "recovery from";

@@ -12,7 +12,8 @@ use crate::raft::lost_quorum::{Replica, Survey};
 use crate::raft::store::codec::state_fields;
 use crate::raft::store::snapshot::{SnapshotFiles, SnapshotSource};
 use crate::raft::{Error, RaftOptions};
-use crate::{Error as LogError, LogView, Options, SegmentReader};
+use crate::wal::segment::SegmentReader;
+use crate::{Error as LogError, LogView, Options};
 
 /// The log's own keys with this prefix are tombstones, which matter only to the original cluster.
 const RESERVED_PREFIX: &[u8] = b"\xff\xffseawall/";

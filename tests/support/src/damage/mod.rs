@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use seawall::error::{Corruption, CorruptionReason};
 use seawall::format::segment::parse_file_name;
+use seawall::inspect::verify_on;
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
-use seawall::{Batch, Error, Label, Lsn, Options, TailPolicy, Verdict, Wal, verify_on};
+use seawall::{Batch, Error, Label, Lsn, Options, TailPolicy, Verdict, Wal};
 
 use crate::common::{self, evidence, open};
 

@@ -5,9 +5,10 @@
 use std::sync::{Arc, Mutex};
 
 use raft::{GetEntriesContext, Storage};
+use seawall::inspect::SegmentReader;
 use seawall::io::sim::SimDisk;
 use seawall::raft::{KeyScope, RaftLog, RaftOptions, ScanOrder};
-use seawall::{Batch, Label, Result, SegmentId, SegmentReader, Summarizer, Summary, Wal};
+use seawall::{Batch, Label, Result, SegmentId, Summarizer, Summary, Wal};
 
 use super::cursor::Cursor;
 use super::directory::{options, shared};

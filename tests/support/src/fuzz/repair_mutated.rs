@@ -98,7 +98,7 @@ fn log_files(disk: &SimDisk) -> Files {
 }
 
 fn check_records(log: &RealLog, disk: &SimDisk, done: &[String]) {
-    let report = seawall::verify_on(&shared(disk)).unwrap_or_else(|e| panic!("{done:?}: {e}"));
+    let report = seawall::inspect::verify_on(&shared(disk)).unwrap_or_else(|e| panic!("{done:?}: {e}"));
     assert!(report.is_ok(), "{done:?}: {report}");
     let wal = options().open_on(shared(disk)).unwrap_or_else(|e| panic!("{done:?}: {e}"));
     for record in wal.iter() {
@@ -109,7 +109,7 @@ fn check_records(log: &RealLog, disk: &SimDisk, done: &[String]) {
 }
 
 fn check_groups(disk: &SimDisk, done: &[String]) {
-    let report = seawall::raft::verify_on(&shared(disk), &raft_options(), |_| {});
+    let report = seawall::raft::inspect::verify_on(&shared(disk), &raft_options(), |_| {});
     let report = report.unwrap_or_else(|e| panic!("{done:?}: {e}"));
     assert!(report.log.is_ok() && report.problems.is_empty(), "{done:?}: {report}");
     let log = raft_options().open_on(shared(disk)).unwrap_or_else(|e| panic!("{done:?}: {e}"));

@@ -2,7 +2,8 @@
 //! and must agree with `open`: it reports every log that `open` rejects, and a log that it passes
 //! can be opened and read to the end.
 
-use seawall::{Error, Verdict, verify_on};
+use seawall::inspect::verify_on;
+use seawall::{Error, Verdict};
 
 use super::cursor::Cursor;
 use super::directory::{Files, arbitrary, difference, disk_of, files_of, options, shared};

@@ -37,7 +37,7 @@ fn check_crash(world: &World, crashed: &SimDisk, old: &Files, repaired: &Content
     let mut found = files(&undone);
     // A power failure can fill the first page of a new file with garbage. By the format's rule that
     // file is foreign, and neither the log nor an undo touches it.
-    let is_foreign = |name| seawall::verify_on(&on(&undone)).unwrap().foreign.contains(&name);
+    let is_foreign = |name| seawall::inspect::verify_on(&on(&undone)).unwrap().foreign.contains(&name);
     found.retain(|name, _| old.contains_key(name) || !is_foreign(name.clone()));
     let differing: Vec<_> =
         old.keys().chain(found.keys()).filter(|name| old.get(*name) != found.get(*name)).collect();

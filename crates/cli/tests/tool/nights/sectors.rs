@@ -89,7 +89,7 @@ fn a_lost_sector_needs_no_more_space_than_a_flipped_byte() {
             sectors += 1;
             // The undo copies are the corrupt segment, the newest ones and the superblock.
             in_place += u32::from(needed < 5 * SEGMENT);
-            assert!(seawall::verify_on(&on(&disk)).unwrap().is_ok(), "seed {seed}, offset {offset}");
+            assert!(seawall::inspect::verify_on(&on(&disk)).unwrap().is_ok(), "seed {seed}, offset {offset}");
             assert!(open(1, &disk.kill()).contents() == contents, "seed {seed}, offset {offset}");
             if needed < 5 * SEGMENT {
                 // Without the footer, the next open has only the rebuilt records.

@@ -75,7 +75,7 @@ fn a_repair_fits_into_the_space_that_its_plan_states() {
         let elsewhere = (rng.below(2) == 0).then(SimDisk::new);
         outcomes.push(repair_in(&world, &disk, rng.below(size as u64), elsewhere.as_ref()));
         disk.set_space(None);
-        let report = seawall::verify_on(&on(&disk)).unwrap();
+        let report = seawall::inspect::verify_on(&on(&disk)).unwrap();
         assert!(report.is_ok(), "{:?} after {damage:?}, {:?}: {report}", outcomes.last(), world.setup);
         assert!(
             contents(&world, &disk) == contents(&world, &roomy),
@@ -114,7 +114,7 @@ fn a_nearly_full_log_is_repaired_by_purges_if_the_undo_copies_are_elsewhere() {
         let mut plan = RepairPlan::of(diagnosis, Some(Rules::of_plain_groups())).unwrap();
         assert!(plan.purges(), "{segment}");
         plan.apply(Consent::Lossless, Some(&on(&SimDisk::new()))).unwrap();
-        assert!(seawall::verify_on(&on(&disk)).unwrap().is_ok(), "{segment}");
+        assert!(seawall::inspect::verify_on(&on(&disk)).unwrap().is_ok(), "{segment}");
         let entries = |disk: &SimDisk| open(disk).group(1).unwrap().entries(0..100, u64::MAX).unwrap();
         assert!(entries(&disk) == entries(&peer), "{segment}");
     }

@@ -23,7 +23,8 @@ use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::position::Position;
 use crate::groups::types::problem::Problem as _;
 use crate::groups::types::state::State;
-use crate::{Label, LogView, Lsn, RecordHead, SegmentReader};
+use crate::wal::segment::{RecordHead, SegmentReader};
+use crate::{Label, LogView, Lsn};
 
 /// A snapshot of the groups of a log.
 pub struct GroupView {

@@ -13,8 +13,9 @@ use crate::error::{Corruption, Error as LogError};
 use crate::groups::types::error::{ContentProblem, Error, Result};
 use crate::groups::types::problem::Problem;
 use crate::inspect::read_retry::{Fault, Location, Outcome, unsettled, until_certain};
+use crate::inspect::verify_on_with;
 use crate::io::Disk;
-use crate::{LogView, Options, SegmentId, Verdict, VerifyProgress, VerifyReport, open_log, verify_on_with};
+use crate::{LogView, Options, SegmentId, Verdict, VerifyProgress, VerifyReport, open_log};
 
 /// The result of [`verify`].
 #[derive(Clone, Debug)]

@@ -1,4 +1,0 @@
-//! Reading and verifying a log that is not open.
-
-pub(super) mod verify;
-pub(super) mod view;
