@@ -63,8 +63,8 @@ impl Wal {
     }
 
     /// Released segments that are unlinked but still occupy disk space, oldest first. A segment
-    /// stays allocated while a record from it, that record's bytes ([`Record::into_bytes`]), a
-    /// reader or an iterator refers to it.
+    /// stays allocated while a record from it, that record's bytes
+    /// ([`Record::into_bytes`](crate::Record::into_bytes)), a reader or an iterator refers to it.
     ///
     /// Copy a payload that you keep for long; otherwise it pins its whole segment.
     #[must_use]

@@ -582,7 +582,7 @@ mod raft {
         batch.append(1, &[entry]).unwrap();
         let other = log.clone();
         let refused = with_timeout(move || other.try_submit(batch).map_err(Box::new)).unwrap_err();
-        assert!(matches!(refused, TrySubmitError::WouldBlock(_)));
+        assert!(matches!(*refused, TrySubmitError::WouldBlock(_)));
         let wakes = Arc::new(WakeCounter::default());
         let mut submitting = log.submit_async(refused.into_batch());
         assert!(poll(&mut submitting, &wakes).is_pending());
