@@ -18,6 +18,7 @@ pub(in crate::raft) const LOSS_CLAIMS: &[u8] = b"\xff\xffseawall/claims";
 /// The keys that are hidden from applications.
 pub(super) const RESERVED: [&[u8]; 3] = [MEMBER_ID, MEMBER_HISTORY, LOSS_CLAIMS];
 
+/// # Keys
 impl RaftLog {
     /// Refuses the application's own keys and groups from now on, because the host would rebuild a
     /// corrupt log without them.
