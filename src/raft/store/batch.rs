@@ -93,7 +93,8 @@ impl WriteBatch {
     /// submitted.
     ///
     /// # Errors
-    /// [`Error::GroupExists`], also from submitting the batch if another has created it meanwhile.
+    /// [`Error::GroupExists`], also from submitting the batch if another has created it meanwhile;
+    /// `InvalidOptions` in a log that a host of `seawall-replica` may rebuild.
     pub fn create_group(&mut self, group: u64, members: &ConfState) -> Result<()> {
         self.shared.check_own_records()?;
         let start = Position::default();
@@ -536,7 +537,8 @@ impl WriteBatch {
     /// their limits.
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`], [`Error::KeyLimit`].
+    /// [`Error::NoSuchGroup`], [`Error::KeyLimit`]; `InvalidOptions` in a log that a host of
+    /// `seawall-replica` may rebuild.
     pub fn put(&mut self, scope: impl Into<KeyScope>, key: &[u8], value: &[u8]) -> Result<()> {
         if !RESERVED.contains(&key) {
             self.shared.check_own_records()?;

@@ -117,7 +117,8 @@ impl RaftLog {
     /// (`docs/recover/lost-data.md`).
     ///
     /// # Errors
-    /// [`Error::GroupExists`]; [`Error::Log`].
+    /// [`Error::GroupExists`]; [`Error::Log`], also in a log that a host of `seawall-replica` may
+    /// rebuild.
     pub fn create_group(&self, id: u64, conf_state: ConfState) -> Result<GroupStorage> {
         self.create_group_with(id, conf_state, self.shared.providers().policy())
     }
@@ -156,7 +157,8 @@ impl RaftLog {
     ///
     /// # Errors
     /// [`Error::GroupExists`]; [`Error::EmptyConfState`]; [`Error::SnapshotOutOfDate`] for index 0,
-    /// for which [`RaftLog::create_group`] exists; [`Error::IndexExhausted`]; [`Error::Log`].
+    /// for which [`RaftLog::create_group`] exists; [`Error::IndexExhausted`]; otherwise as that
+    /// call.
     pub fn create_group_behind(&self, id: u64, metadata: &SnapshotMetadata) -> Result<GroupStorage> {
         self.shared.check_own_records()?;
         let at = Position { index: metadata.index, term: metadata.term };

@@ -226,7 +226,6 @@ impl RaftShared {
         &self.files.postponed_keys
     }
 
-    #[inline]
     pub(super) fn set_rebuildable(&self) {
         self.files.is_rebuildable.store(true, Ordering::Relaxed);
     }
@@ -241,6 +240,7 @@ impl RaftShared {
         Err(Error::Log(crate::Error::InvalidOptions { what: what.to_owned() }))
     }
 
+    #[inline]
     pub(super) fn deferred_member_ids(&self) -> &DeferredMemberIds {
         &self.files.deferred_member_ids
     }

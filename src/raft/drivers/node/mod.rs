@@ -106,12 +106,14 @@ impl Node {
         let drive = claim(&config.raft, &storage, config.is_hosted)
             .map_err(NodeError::of_start)?
             .streaming_snapshots();
-        // A host purges from a task of its own.
-        if !config.is_hosted {
-            storage.shared().log().start_purger().map_err(crate::raft::Error::from)?;
-        }
+        let is_hosted = config.is_hosted;
         let storage = if config.retains_entries { storage.retaining_entries() } else { storage };
-        Node::start(config, &storage.fetching(), &Arc::new(drive))
+        let node = Node::start(config, &storage.fetching(), &Arc::new(drive))?;
+        // A host purges from a task of its own.
+        if !is_hosted {
+            node.storage().shared().log().start_purger().map_err(crate::raft::Error::from)?;
+        }
+        Ok(node)
     }
 
     /// Starts this node again from its storage, as dropping it and calling [`Node::new`] would. The
