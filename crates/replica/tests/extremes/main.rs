@@ -24,6 +24,8 @@ fn run_alone(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .start_paused(true)
+        // Each pool thread takes heap, and a busy machine would start more in every round.
+        .max_blocking_threads(8)
         .build()
         .unwrap()
         .block_on(test);
