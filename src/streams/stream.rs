@@ -333,16 +333,14 @@ impl Stream {
         self.check_not_lost(offset)?;
         let durable = self.group.durable_end()?;
         let contents = self.group.read()?;
-        let index = index_of(&contents, offset);
+        let is_durable = offset < contents.offset_of(durable);
         let is_trimmed = offset < contents.offsets().start;
+        let awaited = if is_durable || is_trimmed { None } else { Some(index_of(&contents, offset)) };
         drop(contents);
         if self.group.rewinds() != rewinds {
             return Err(Error::Position { offset, end: self.group.read()?.offsets().end });
         }
-        if is_trimmed || index < durable {
-            return Ok(None);
-        }
-        Ok(Some(index))
+        Ok(awaited.filter(|index| *index >= durable))
     }
 }
 

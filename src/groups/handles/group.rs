@@ -402,9 +402,14 @@ impl GroupContents {
         // moved.
         let mut lo = first.max(self.durable_below).min(end);
         let mut hi = end;
+        let is_durable = |index| self.positions.lsn(index).is_some_and(|lsn| lsn < durable);
+        // Usually no write is in flight.
+        if lo < hi && is_durable(hi - 1) {
+            return hi;
+        }
         while lo < hi {
             let middle = lo + (hi - lo) / 2;
-            if self.positions.lsn(middle).is_some_and(|lsn| lsn < durable) {
+            if is_durable(middle) {
                 lo = middle + 1;
             } else {
                 hi = middle;

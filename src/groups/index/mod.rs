@@ -222,17 +222,13 @@ impl Positions {
 
     /// Splits runs that extend over the end of a segment.
     fn split_at(&mut self, bounds: &[Lsn]) {
-        let crosses = |run: &Run| {
-            let from = bounds.partition_point(|bound| run.lsn(run.first).is_some_and(|lsn| *bound <= lsn));
-            bounds.get(from).and_then(|bound| run.crossing(*bound))
-        };
-        if !self.runs().any(|run| crosses(run).is_some()) {
+        if !self.runs().any(|run| run.crossing(bounds).is_some()) {
             return;
         }
         self.change(|runs| {
             let mut n = 0;
             while let Some(run) = runs.get(n) {
-                if let Some(index) = crosses(run)
+                if let Some(index) = run.crossing(bounds)
                     && let (Some(low), Some(high)) = (run.part(0, index), run.part(index, u64::MAX))
                 {
                     runs.insert(n + 1, high);

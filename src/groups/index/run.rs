@@ -492,9 +492,12 @@ impl Run {
         }
     }
 
-    /// The first index whose record lies at or after `lsn`, if the run has records on both sides.
-    pub(in crate::groups) fn crossing(&self, lsn: Lsn) -> Option<u64> {
+    /// The first index whose record lies in a later segment than the run's first. `bounds` are the
+    /// first LSNs of the segments, ascending.
+    pub(in crate::groups) fn crossing(&self, bounds: &[Lsn]) -> Option<u64> {
         let Addresses::Memory { base, distances } = &self.addresses else { return None };
+        let first = self.lsn(self.first)?;
+        let lsn = *bounds.get(bounds.partition_point(|bound| *bound <= first))?;
         let below = distances.partition_point(|d| base.plus(u64::from(*d)) < lsn);
         (0 < below && below < distances.len()).then_some(self.first + below as u64)
     }
