@@ -33,6 +33,7 @@ pub mod golden;
 pub mod intercepted_disk;
 #[cfg(feature = "raft")]
 pub mod killed;
+pub mod legacy_format;
 pub mod meter;
 #[cfg(feature = "raft")]
 pub mod multi_group_cluster;

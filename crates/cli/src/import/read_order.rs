@@ -6,14 +6,14 @@
 //! `Engine` does not tell where an entry is, so the log is replayed once more to learn it. Only the
 //! order comes from that replay: the entries and their bounds come from the `Engine`.
 
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use raft_engine::Config;
 use raft_engine::internals::{FileId, FilePipeLogBuilder, MemTableRecoverContextFactory};
 
 use super::read_only_files::ReadOnlyFiles;
+use crate::new_log::storage_order::{Extent, in_storage_order};
 use crate::new_log::write_and_verify_groups::Run;
 
 /// Where a batch is stored. Older batches compare lower.
@@ -23,15 +23,9 @@ struct Position {
     offset: u64,
 }
 
-/// A group's entries in one batch.
-struct Extent {
-    position: Position,
-    last: u64,
-}
-
 /// Each group's extents, by ascending index.
 #[derive(Default)]
-pub(super) struct ReadOrder(HashMap<u64, Vec<Extent>>);
+pub(super) struct ReadOrder(HashMap<u64, Vec<Extent<Position>>>);
 
 impl ReadOrder {
     /// Replays the log, which no `Engine` may have locked.
@@ -50,35 +44,19 @@ impl ReadOrder {
                 let Some(batch) = table.get_entry(index).and_then(|entry| entry.entries) else { continue };
                 let position = Position { file: batch.id, offset: batch.offset };
                 match extents.last_mut() {
-                    Some(extent) if extent.position == position => extent.last = index,
-                    _ => extents.push(Extent { position, last: index }),
+                    Some(extent) if extent.place == position => extent.last = index,
+                    _ => extents.push(Extent { place: position, last: index }),
                 }
             }
             order
         }))
     }
 
-    /// Splits the runs at the ends of batches, and yields the parts batch by batch. The parts of
-    /// one run stay in their order, and cover it exactly.
-    pub(super) fn arrange(&self, mut runs: Vec<Run>) -> impl Iterator<Item = Run> {
-        runs.retain(|run| !run.indexes.is_empty());
-        let key = |slot, run: &Run| Reverse((self.first_extent(run).map(|extent| extent.position), slot));
-        let mut queue: BinaryHeap<_> = runs.iter().enumerate().map(|(slot, run)| key(slot, run)).collect();
-        std::iter::from_fn(move || {
-            let Reverse((_, slot)) = queue.pop()?;
-            let rest = runs.get_mut(slot)?;
-            let (first, last) = rest.indexes.clone().into_inner();
-            let split = self.first_extent(rest).map_or(last, |extent| extent.last.min(last));
-            if split < last {
-                rest.indexes = split + 1..=last;
-                queue.push(key(slot, rest));
-            }
-            Some(Run { group: rest.group, indexes: first..=split })
+    /// Splits the runs at the ends of batches, and yields the parts batch by batch.
+    pub(super) fn arrange(&self, runs: Vec<Run>) -> impl Iterator<Item = Run> {
+        in_storage_order(runs, |group, index| {
+            let extents = self.0.get(&group)?;
+            extents.get(extents.partition_point(|extent| extent.last < index)).copied()
         })
-    }
-
-    fn first_extent(&self, run: &Run) -> Option<&Extent> {
-        let extents = self.0.get(&run.group)?;
-        extents.get(extents.partition_point(|extent| extent.last < *run.indexes.start()))
     }
 }

@@ -15,6 +15,8 @@ pub(crate) mod migrate_once;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub(crate) mod print;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+pub(crate) mod storage_order;
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub(crate) mod write_and_verify_groups;
 
 use std::ffi::{OsStr, OsString};

@@ -103,9 +103,7 @@ pub(crate) fn options(node: Option<u64>, largest: usize) -> RaftOptions {
 pub(crate) trait GroupSource {
     /// Splits and interleaves the runs into the order that is cheapest to read. Each group's
     /// entries stay in their order.
-    fn in_read_order(&self, runs: Vec<Run>) -> impl Iterator<Item = Run> {
-        runs.into_iter()
-    }
+    fn in_read_order(&self, runs: Vec<Run>) -> impl Iterator<Item = Run>;
 
     /// Reads these entries in chunks.
     fn entries_of(
@@ -168,7 +166,7 @@ pub(crate) fn compare(
 }
 
 /// Passes all entries of the groups to `each`, with their group's id, in the source's order.
-fn for_each_chunk(
+pub(crate) fn for_each_chunk(
     source: &impl GroupSource,
     groups: &[NewGroup],
     label: &'static str,

@@ -14,7 +14,10 @@ use seawall::{Label, LogView, Lsn, Record, SubmitOptions, Ticket};
 use super::legacy_raft_records::{Change, SavedSnapshot, State, change, entry, has_payload};
 use super::legacy_snapshot::LegacySnapshot;
 use crate::failure::Failure;
-use crate::new_log::write_and_verify_groups::{GroupSource, NewGroup, PIECE, in_group, options};
+use crate::new_log::storage_order::{Extent, in_storage_order};
+use crate::new_log::write_and_verify_groups::{
+    GroupSource, NewGroup, PIECE, Run, for_each_chunk, in_group, options,
+};
 use crate::style;
 
 /// The groups of an old log.
@@ -124,10 +127,6 @@ impl<'a> Groups<'a> {
         let mut plan = Plan { groups: Vec::with_capacity(self.groups.len()), largest: 0 };
         for (id, group) in &self.groups {
             let group = group.plan(*id)?;
-            for some in self.entries_of(*id, group.indexes()) {
-                let largest = some?.iter().map(|entry| entry.data.len() + entry.context.len()).max();
-                plan.largest = plan.largest.max(largest.unwrap_or(0));
-            }
             if group.snapshot.is_some() {
                 let (_, mut data) = self.snapshot_of(*id)?;
                 io::copy(&mut data, &mut io::sink())
@@ -140,11 +139,19 @@ impl<'a> Groups<'a> {
             plan.largest = plan.largest.max(self.record(*lsn)?.payload().len());
         }
         bar.finish_and_clear();
+        for_each_chunk(self, &plan.groups, "entries read", |_, chunk| {
+            let sizes = chunk.iter().map(|entry| entry.data.len() + entry.context.len());
+            plan.largest = sizes.fold(plan.largest, usize::max);
+            Ok(())
+        })?;
         Ok(plan)
     }
 
     /// Writes the records that belong to no group.
     pub(super) fn write_others(&self, at: &Path, options: &RaftOptions) -> Result<(), Failure> {
+        if self.others.is_empty() {
+            return Ok(());
+        }
         let log = options.clone().first_start(true).open(at)?;
         let mut last: Option<Ticket> = None;
         for lsn in &self.others {
@@ -162,6 +169,9 @@ impl<'a> Groups<'a> {
     /// Reads the records that belong to no group back from the new log, and compares them with the
     /// source.
     pub(super) fn compare_others(&self, at: &Path) -> Result<(), Failure> {
+        if self.others.is_empty() {
+            return Ok(());
+        }
         let new = crate::open_log_view::decoding(LogView::open(at)?);
         let mut old = self.others.iter();
         for segment in new.segments() {
@@ -231,6 +241,12 @@ impl Group {
 }
 
 impl GroupSource for Groups<'_> {
+    fn in_read_order(&self, runs: Vec<Run>) -> impl Iterator<Item = Run> {
+        in_storage_order(runs, |group, index| {
+            Some(Extent { place: *self.groups.get(&group)?.entries.get(&index)?, last: index })
+        })
+    }
+
     fn entries_of(
         &self,
         group: u64,

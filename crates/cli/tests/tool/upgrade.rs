@@ -8,12 +8,12 @@ use std::path::Path;
 use crate::tool_support::{edit, seawall, text};
 use raft::eraftpb::ConfState;
 use raft::{GetEntriesContext, Storage as _};
-use seawall::format::crc32;
 use seawall::raft::migration::MigrationError;
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
-use seawall::{Batch, Error, Label, Options, Wal};
+use seawall::{Batch, Error, Options, Wal};
 use seawall_test_support::codec;
 use seawall_test_support::golden::{self as golden, files_in, quote};
+use seawall_test_support::legacy_format::{self, CREATED, ENTRY, new_group, push};
 use tempfile::TempDir;
 
 const RECORD: &str = "seawall-migrated";
@@ -310,41 +310,6 @@ fn the_new_log_has_the_owner_of_the_old_one() {
     }
 }
 
-/// Rewrites a log in the legacy format, whose generation pages do not name the previously prepared
-/// segment.
-fn with_old_bytes(dir: &Path) {
-    let seal = |part: &mut [u8]| {
-        let sum = crc32(&part[4..]).to_le_bytes();
-        part[..4].copy_from_slice(&sum);
-    };
-    for file in files_in(dir).into_keys() {
-        edit(&dir.join(&file), |bytes| match &file[..] {
-            "superblock" => bytes.chunks_mut(4096).for_each(|slot| {
-                slot[72..88].fill(0);
-                seal(&mut slot[..88]);
-            }),
-            file if file.ends_with(".seg") => {
-                bytes[72..80].fill(0);
-                seal(&mut bytes[..72]);
-            }
-            _ => {}
-        });
-    }
-}
-
-/// Writes a record as the legacy Raft layer did.
-fn push(batch: &mut Batch, kind: u8, group: u64, sequence: u64, payload: &[u8]) {
-    batch.push_labelled(Label { kind, stream: group, sequence, extra: u64::from(sequence > 0) }, &[payload]);
-}
-
-/// The payload of a record with a group's whole state: one voter, and nothing else.
-fn new_group() -> Vec<u8> {
-    let numbers = |numbers: &[u64]| numbers.iter().flat_map(|n| n.to_le_bytes()).collect::<Vec<_>>();
-    let lists = [&1u32.to_le_bytes()[..], &3u64.to_le_bytes(), &[0; 12]].concat();
-    // Version, and no snapshot; incarnation; thirteen numbers; the members.
-    [numbers(&[1, 1]), numbers(&[0; 11]), vec![1, 0], lists].concat()
-}
-
 #[test]
 fn unlabelled_records_are_kept_and_invalid_group_records_are_refused() {
     let above = TempDir::new().unwrap();
@@ -358,14 +323,14 @@ fn unlabelled_records_are_kept_and_invalid_group_records_are_refused() {
         wal.commit(batch).unwrap();
         wal.close().unwrap();
         drop(wal);
-        with_old_bytes(&old);
+        legacy_format::convert(&old);
     };
     let groups_and_others = |batch: &mut Batch| {
         batch.push(b"one");
-        push(batch, 0x21, 7, 0, &new_group());
-        push(batch, 1, 7, 1, b"first");
+        push(batch, CREATED, 7, 0, &new_group());
+        push(batch, ENTRY, 7, 1, b"first");
         batch.push(b"two");
-        push(batch, 1, 7, 2, b"second");
+        push(batch, ENTRY, 7, 2, b"second");
     };
     written(&groups_and_others);
     upgrade(&old, &new);
@@ -383,13 +348,13 @@ fn unlabelled_records_are_kept_and_invalid_group_records_are_refused() {
     refused(&old, &new, 1, "is not one of theirs");
     written(&|batch| {
         groups_and_others(batch);
-        push(batch, 1, 7, 4, b"");
+        push(batch, ENTRY, 7, 4, b"");
     });
     refused(&old, &new, 1, "group 7 is incomplete: an entry is missing");
 
     // All groups were removed, but it is still a log of groups.
     written(&|batch| {
-        push(batch, 1, 7, 2, b"second");
+        push(batch, ENTRY, 7, 2, b"second");
         push(batch, 0x23, 7, 0, b"");
     });
     upgrade(&old, &new);
