@@ -33,11 +33,12 @@ pub(super) fn prepare(dir: &Path, is_raft: Option<bool>) -> Result<Replicas, Fai
     let kind = if is_raft == Some(false) { Kind::Records } else { kind(dir, &log) };
     let is_raft = is_raft.unwrap_or(kind == Kind::Raft);
     let has_raft_layer = cfg!(any(feature = "raft-protobuf", feature = "raft-prost"));
-    let is_readable = || has_raft_layer && crate::space_usage::can_read_groups(&log);
-    if (is_raft || kind == Kind::Groups) && !is_readable() {
-        return Ok(Replicas { are_unreadable: true, ..Replicas::default() });
+    if is_raft && has_raft_layer {
+        return prepare_groups(dir, log);
     }
-    if is_raft { prepare_groups(dir, log) } else { Ok(Replicas::default()) }
+    let is_readable = || has_raft_layer && crate::space_usage::can_read_groups(&log);
+    let are_unreadable = (is_raft || kind == Kind::Groups) && !is_readable();
+    Ok(Replicas { are_unreadable, ..Replicas::default() })
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
@@ -52,6 +53,9 @@ fn prepare_groups(dir: &Path, view: LogView) -> Result<Replicas, Failure> {
     let log = match RaftOptions::new().wal(options).open(dir) {
         // An older release has let the application append records before its first group.
         Err(seawall::raft::Error::NotGroups { .. }) => return Ok(Replicas::default()),
+        Err(seawall::raft::Error::Log(
+            seawall::Error::UnknownCodec { .. } | seawall::Error::MissingKey { .. },
+        )) => return Ok(Replicas { are_unreadable: true, ..Replicas::default() }),
         opened => opened?,
     };
     let groups: Vec<GroupStorage> = log.groups().into_iter().filter_map(|id| log.group(id)).collect();
