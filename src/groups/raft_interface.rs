@@ -10,7 +10,7 @@
 //! | write to a full disk in order to free space | `WriteBatch::{allow_reserve, allow_reserve_up_to}`, `GroupLog::write_snapshot_file` |
 //! | learn which states a batch discarded | `GroupLog::submit_noting` |
 //! | read a log that is not open | `GroupView::{contents, get, remove}`, a record's `Kind`, `field_positions` |
-//! | extend verification and repair | `verify_groups`, `Front`, `Protocol` with its `Draft` |
+//! | extend verification and repair | `verify_wal`, `verify_groups`, `Front`, `Protocol` with its `Draft` |
 //! | find and repair corruption without waiting | `Group::{scan, known_corrupt, rewrite, mark_corrupt_file, corrupt_file}` |
 //! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `ScrubSchedule` |
 //! | rewrite its own files under a new key | `GroupLog::{current_key, reencrypt_segments}` |
@@ -20,7 +20,7 @@
 pub(crate) use super::codec::Kind;
 pub(crate) use super::handles::scrub::ScrubFiles;
 pub(crate) use super::handles::shared::AfterPurge;
-pub(crate) use super::inspect::verify::{Verified, verify_groups};
+pub(crate) use super::inspect::verify::{Verified, verify_groups, verify_wal};
 pub(crate) use super::open::field_positions::field_positions;
 pub(crate) use super::purge::replace_corrupt_entry::Rewrite;
 pub(crate) use super::repair::draft::{Context, Draft};

@@ -1,6 +1,8 @@
 //! [`LogView`]: reads a log without locking or changing it, even while a writer has it open.
 
+use std::any::Any;
 use std::num::NonZeroU16;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -9,6 +11,7 @@ use crate::format::encrypted;
 use crate::format::segment::{parse_file_name, shrink_count};
 use crate::format::superblock::{Checkpoint, Superblock};
 use crate::inspect::read_retry::{Location, Outcome, overtaken, unsettled, until_certain};
+use crate::inspect::verify::{VerifyProgress, VerifyReport, verify_beyond};
 use crate::io::{Access, Dirs, Disk, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::codec::{Codec, Decoder};
@@ -16,9 +19,9 @@ use crate::wal::observe::recovery_report::Cut;
 use crate::wal::options::{Options, ReadMode, TailPolicy};
 use crate::wal::parallel::Cores;
 use crate::wal::recovery::{
-    Catalog, ScanOptions, Unchained, assumed, open_log, predecessors_since, scan_tail,
+    Catalog, IntactSegments, ScanOptions, Unchained, assumed, open_log, predecessors_since, scan_tail,
 };
-use crate::wal::segment::{Segment, SegmentReader, Summary, SuperblockFile, last_block_end, load_footer};
+use crate::wal::segment::{Segment, SegmentReader, SuperblockFile, last_block_end, load_footer};
 
 /// A read-only, point-in-time view of a log. It does not include later writes.
 ///
@@ -42,6 +45,7 @@ pub struct LogView {
     /// The oldest segment that the log retained when the view was taken.
     oldest: SegmentId,
     checkpoint: Option<Checkpoint>,
+    intact: IntactSegments,
     cache: Arc<Cache>,
 }
 
@@ -50,7 +54,7 @@ pub struct LogView {
 #[derive(Debug, Default)]
 struct Cache {
     has_keys: OnceLock<()>,
-    newest_summary: OnceLock<Summary>,
+    replayed: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl LogView {
@@ -68,7 +72,7 @@ impl LogView {
     /// # Errors
     /// As [`LogView::open`].
     pub fn open_on(disk: &Arc<dyn Disk>) -> Result<Self> {
-        let view = Self::read_stable(disk)?;
+        let view = Self::open_damaged_on(disk)?;
         match view.damage {
             Some(damage) => Err(damage.into()),
             None => Ok(view),
@@ -91,7 +95,7 @@ impl LogView {
     /// # Errors
     /// As [`LogView::open_damaged`].
     pub fn open_damaged_on(disk: &Arc<dyn Disk>) -> Result<Self> {
-        Self::read_stable(disk)
+        Self::open_beyond(disk, &IntactSegments::default())
     }
 
     /// Adds all codecs of `options` to the view, and its encryption keys.
@@ -104,23 +108,24 @@ impl LogView {
         options.codecs().fold(self, |view, codec| view.decode_with(Arc::clone(codec)))
     }
 
-    fn read_stable(disk: &Arc<dyn Disk>) -> Result<Self> {
+    /// Like [`LogView::open_damaged_on`], but does not scan the `intact` segments.
+    pub(crate) fn open_beyond(disk: &Arc<dyn Disk>, intact: &IntactSegments) -> Result<Self> {
         let faults = |result: &Result<Self>| match result {
             Ok(view) => view.damage.iter().map(Location::of).collect(),
             Err(e) => Location::of_failure(e).into_iter().collect(),
         };
-        match until_certain(disk, || Self::read_once(disk), faults) {
+        match until_certain(disk, || Self::read_once(disk, intact), faults) {
             Outcome::Intact(result) | Outcome::Faulty(result, _) => result,
             Outcome::Unsettled => Err(unsettled(disk.path())),
         }
     }
 
-    fn read_once(disk: &Arc<dyn Disk>) -> Result<Self> {
+    fn read_once(disk: &Arc<dyn Disk>, intact: &IntactSegments) -> Result<Self> {
         let sb = match SuperblockFile::read(disk) {
             Ok(sb) => sb,
             Err(Error::Corruption(c)) => {
                 return match assumed(disk)? {
-                    Some(sb) => Self::file_by_file(disk, &sb, *c),
+                    Some(sb) => Self::file_by_file(disk, &sb, *c, intact),
                     None => Err(Error::Corruption(c)),
                 };
             }
@@ -128,7 +133,7 @@ impl LogView {
         };
         let catalog = match Catalog::read(disk, &sb, Access::Read) {
             Ok(catalog) => catalog,
-            Err(Error::Corruption(c)) => return Self::file_by_file(disk, &sb, *c),
+            Err(Error::Corruption(c)) => return Self::file_by_file(disk, &sb, *c, intact),
             Err(e) => return Err(e),
         };
         let options = ScanOptions {
@@ -137,6 +142,7 @@ impl LogView {
             read_mode: ReadMode::Pread,
             cores: Cores::all(),
             newest_only: false,
+            intact,
         };
         let (end, closed, cuts, damage) = match scan_tail(&catalog, &sb, options) {
             Ok(found) => (found.end(), found.was_closed(), found.into_cuts(), None),
@@ -164,15 +170,21 @@ impl LogView {
             standby: standby_of(disk),
             oldest: sb.oldest,
             checkpoint: sb.checkpoint,
+            intact: intact.clone(),
             cache: Arc::default(),
         })
     }
 
     /// Builds a view from each segment file on its own, for a log whose chain of segments is
     /// broken.
-    fn file_by_file(disk: &Arc<dyn Disk>, sb: &Superblock, damage: Corruption) -> Result<Self> {
+    fn file_by_file(
+        disk: &Arc<dyn Disk>,
+        sb: &Superblock,
+        damage: Corruption,
+        intact: &IntactSegments,
+    ) -> Result<Self> {
         let mut segments = Vec::new();
-        for unchained in Unchained::read(disk, sb)?.segments {
+        for unchained in Unchained::read(disk, sb, intact)?.segments {
             if let (Some(end), Some(footer)) =
                 (unchained.ended, load_footer(&unchained.segment, unchained.end, ReadMode::Pread)?)
                 && footer.footer.digest == end.digest
@@ -181,11 +193,16 @@ impl LogView {
             }
             segments.push((unchained.segment, unchained.end));
         }
-        Ok(LogView { damage: Some(damage), ..Self::of(disk, sb, segments) })
+        Ok(LogView { damage: Some(damage), ..Self::of(disk, sb, segments, intact) })
     }
 
     /// A view of the log that these segments would form.
-    pub(crate) fn of(disk: &Arc<dyn Disk>, sb: &Superblock, segments: Vec<(Arc<Segment>, Lsn)>) -> Self {
+    pub(crate) fn of(
+        disk: &Arc<dyn Disk>,
+        sb: &Superblock,
+        segments: Vec<(Arc<Segment>, Lsn)>,
+        intact: &IntactSegments,
+    ) -> Self {
         let segments: Vec<_> = segments.into_iter().map(|(segment, end)| reader(segment, end)).collect();
         LogView {
             uuid: sb.uuid,
@@ -200,6 +217,7 @@ impl LogView {
             disk: Arc::clone(disk),
             oldest: sb.oldest,
             checkpoint: sb.checkpoint,
+            intact: intact.clone(),
             cache: Arc::default(),
         }
     }
@@ -225,15 +243,36 @@ impl LogView {
         self
     }
 
+    /// Like [`verify_with`](crate::verify_with), without the segments that this view has verified.
+    ///
+    /// # Errors
+    /// As [`verify`](crate::verify).
+    #[doc(hidden)]
+    pub fn verify(&self, progress: impl FnMut(VerifyProgress)) -> Result<VerifyReport> {
+        verify_beyond(&self.disk, &self.intact, progress)
+    }
+
+    pub(crate) fn intact(&self) -> &IntactSegments {
+        &self.intact
+    }
+
+    /// The kinds that the labels in this segment may have; a record without a label counts as kind
+    /// 0. Only a verification of the segment narrows the range.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn label_kinds(&self, segment: &SegmentReader) -> RangeInclusive<u8> {
+        let kinds = self.intact.label_kinds(segment);
+        kinds.lowest..=kinds.highest
+    }
+
     /// Set once [`LogView::check_keys`] has succeeded.
     pub(super) fn has_keys(&self) -> &OnceLock<()> {
         &self.cache.has_keys
     }
 
-    /// The summary of the newest segment, once a higher layer has built it from intact records. It
-    /// stands in for the footer that this segment lacks.
-    pub(crate) fn newest_summary(&self) -> &OnceLock<Summary> {
-        &self.cache.newest_summary
+    /// A higher layer's result of replaying the records, once it has one.
+    pub(crate) fn replayed(&self) -> &OnceLock<Box<dyn Any + Send + Sync>> {
+        &self.cache.replayed
     }
 
     /// The log's identity.

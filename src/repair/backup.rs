@@ -20,7 +20,7 @@ use crate::format::block::{BlockHeader, BlockKind};
 use crate::format::superblock::Superblock;
 use crate::io::{Disk, File as _};
 use crate::lsn::{Lsn, SegmentId};
-use crate::wal::recovery::{Unchained, UnchainedSegment};
+use crate::wal::recovery::{IntactSegments, Unchained, UnchainedSegment};
 use crate::wal::segment::{GoodBlocks, Segment, Window, check_block, examine_block};
 
 pub(super) struct Backup {
@@ -66,7 +66,7 @@ impl Backup {
 }
 
 fn segments(disk: &Arc<dyn Disk>, superblock: &Superblock) -> Result<Segments> {
-    let all = Unchained::read(disk, superblock)?.segments;
+    let all = Unchained::read(disk, superblock, &IntactSegments::default())?.segments;
     Ok(all.into_iter().map(|one| (one.segment.id(), one)).collect())
 }
 

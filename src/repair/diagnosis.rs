@@ -20,13 +20,13 @@ use crate::error::{Corruption, CorruptionReason, Error, LogUuid, RepairProblem, 
 use crate::format::segment::{Predecessor, parse_file_name};
 use crate::format::superblock::{Checkpoint, FILE_NAME, Superblock};
 use crate::format::{DATA_START, PAGE, UNFINISHED_UNDO, WITH_TIMES, align_up};
-use crate::inspect::verify::{IntactSegments, damage_beyond, damage_on, report_on};
+use crate::inspect::verify::{damage_beyond, damage_on};
 use crate::inspect::view::LogView;
 use crate::io::patched::Patch;
 use crate::io::{Access, Dirs, Disk, Side, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::options::{BLOCK_ALIGN, Options};
-use crate::wal::recovery::{SalvagedChain, Unchained, UnchainedSegment, identity, rebuild};
+use crate::wal::recovery::{IntactSegments, SalvagedChain, UnchainedSegment, identity, rebuild};
 use crate::wal::segment::{CHECKPOINTED, FoundSuperblock, SegmentReader, SuperblockFile, segments_from};
 
 /// Restoring one structure can reveal the next: a page, a block's header, a record's header, its
@@ -92,7 +92,6 @@ pub struct Diagnosis {
     origin: Origin,
     diverged: BTreeMap<PathBuf, Lsn>,
     foreign_superblock: Option<LogUuid>,
-    max_label_kind: u8,
     /// `None` once the files may change.
     cache: Option<Cache>,
     /// Outlives the cache, so that new segments are written as they were measured.
@@ -103,7 +102,6 @@ pub struct Diagnosis {
 #[derive(Debug, Default)]
 struct Cache {
     chain: OnceLock<Arc<SalvagedChain>>,
-    /// Used only if no corruption is left.
     view: OnceLock<LogView>,
 }
 
@@ -133,18 +131,13 @@ impl Diagnosis {
     /// As [`Plan::of`].
     pub fn of(disk: &Arc<dyn Disk>, request: Request) -> Result<Diagnosis> {
         let mut foreign_superblock = None;
-        let mut intact = IntactSegments::default();
-        let mut max_label_kind = u8::MAX;
+        let intact = IntactSegments::default();
         let (problems, found) = match SuperblockFile::read(disk) {
             Ok(superblock) if request.may_rebuild_superblock() && is_of_another_log(disk, &superblock) => {
                 foreign_superblock = Some(superblock.uuid);
                 (vec![unusable_superblock(disk)], None)
             }
-            Ok(superblock) => {
-                let report = report_on(disk, &mut intact)?;
-                max_label_kind = report.max_label_kind();
-                (report.problems, Some(superblock))
-            }
+            Ok(superblock) => (damage_on(disk, &intact)?, Some(superblock)),
             Err(e) => (lost_superblock(disk, &request, e)?, None),
         };
         if !problems.is_empty() && names(&**disk)?.iter().any(|name| name == UNFINISHED_UNDO) {
@@ -156,8 +149,8 @@ impl Diagnosis {
             lock: None,
             problems_left: problems.clone(),
             problems,
+            overlay: Overlay::over(disk, intact.clone()),
             intact,
-            overlay: Overlay::over(disk),
             steps: Vec::new(),
             superblock: match found {
                 Some(superblock) => superblock,
@@ -169,7 +162,6 @@ impl Diagnosis {
             },
             diverged: BTreeMap::new(),
             foreign_superblock,
-            max_label_kind,
             cache: None,
             layout: OnceLock::new(),
             request,
@@ -241,7 +233,7 @@ impl Diagnosis {
     /// needs an earlier one.
     fn segment_of_checkpoint(&self) -> Result<Option<SegmentId>> {
         let Some(Checkpoint::At { lsn, .. }) = self.superblock.checkpoint else { return Ok(None) };
-        let segments = Unchained::read(&self.overlay.as_disk(), &self.superblock)?.segments;
+        let segments = self.overlay.segments(&self.superblock)?;
         let has_it = |one: &&UnchainedSegment| (one.segment.first_lsn()..one.end).contains(&lsn);
         let follows_it =
             |one: &&UnchainedSegment| one.checkpoint_at_start(self.superblock.checkpoint).is_some();
@@ -298,12 +290,11 @@ impl Diagnosis {
 
     /// The plan that truncates the log as it will be after the steps.
     pub(crate) fn plan_cut(&self) -> Result<Plan> {
-        Plan::beyond(&self.disk(), Choice::Cut, self.intact.without(|name| self.overlay.changes(name)))
+        Plan::beyond(&self.disk(), Choice::Cut, &self.intact_after_steps())
     }
 
     fn damage_of(&self, overlay: &Overlay) -> Result<Vec<Corruption>> {
-        let intact = self.intact.without(|name| overlay.changes(name));
-        damage_beyond(&overlay.as_disk(), &self.superblock, intact)
+        damage_beyond(&overlay.as_disk(), &self.superblock, overlay.intact())
     }
 
     /// Applies the patches, and rebuilds the blocks that are still corrupt from their segment's
@@ -320,7 +311,7 @@ impl Diagnosis {
             overlay.patch(&file, Patch { offset, bytes });
         }
         let mut steps = Vec::new();
-        for one in Unchained::read(&overlay.as_disk(), &self.superblock)?.segments {
+        for one in overlay.segments(&self.superblock)? {
             let Some(replacements) = replacements.get(&one.segment.id()) else { continue };
             for patch in rebuild_blocks(&one, replacements)? {
                 let file = one.segment.name.clone();
@@ -331,7 +322,8 @@ impl Diagnosis {
         if !self.damage_of(&overlay)?.is_empty() {
             return Ok(false);
         }
-        let view = LogView::open_damaged_on(&overlay.as_disk())?.with_codecs_of(&self.request.options);
+        let view = LogView::open_beyond(&overlay.as_disk(), overlay.intact())?;
+        let view = view.with_codecs_of(&self.request.options);
         let is_rebuilt = |segment: &&SegmentReader| steps.iter().any(|step| step.file == segment.file_name());
         if !view.segments().iter().filter(is_rebuilt).all(is_faithful) {
             return Ok(false);
@@ -360,8 +352,8 @@ impl Diagnosis {
         self.superblock.newest = self.superblock.newest.filter(|newest| *newest >= oldest);
         self.steps.retain(|step| parse_file_name(&step.file).is_some_and(|(id, _)| id >= oldest));
         if let checkpoint @ Some(Checkpoint::At { .. }) = self.superblock.checkpoint {
-            let files = Unchained::read(&self.overlay.as_disk(), &self.superblock)?;
-            let first = files.segments.iter().find(|one| one.segment.id() == oldest);
+            let segments = self.overlay.segments(&self.superblock)?;
+            let first = segments.iter().find(|one| one.segment.id() == oldest);
             if let Some(checkpoint) = first.and_then(|first| first.checkpoint_at_start(checkpoint)) {
                 self.superblock.set_checkpoint(checkpoint);
             }
@@ -373,12 +365,6 @@ impl Diagnosis {
     #[must_use]
     pub fn problems(&self) -> &[Corruption] {
         &self.problems
-    }
-
-    /// As [`VerifyReport::max_label_kind`](crate::VerifyReport::max_label_kind).
-    #[must_use]
-    pub fn max_label_kind(&self) -> u8 {
-        self.max_label_kind
     }
 
     /// The corruption that the steps leave.
@@ -468,8 +454,31 @@ impl Diagnosis {
         if let Some(damage) = self.problems_left.first() {
             return Ok(self.view_of(&*self.chain()?).with_damage(damage.clone()));
         }
-        let read = || Ok(LogView::open_damaged_on(&self.disk())?.with_codecs_of(&self.request.options));
+        self.open_view()
+    }
+
+    /// Like [`Diagnosis::view`], but shows a corrupt log as an open would find it.
+    pub(crate) fn open_view(&self) -> Result<LogView> {
+        let read = || LogView::open_beyond(&self.disk(), &self.intact_after_steps());
+        let read = || Ok(read()?.with_codecs_of(&self.request.options));
         cached(self.cache.as_ref().map(|cache| &cache.view), read)
+    }
+
+    /// The log before the steps, as an open would find it. The files must not have changed.
+    ///
+    /// # Errors
+    /// As [`LogView::open_damaged`].
+    pub fn view_as_found(&self) -> Result<LogView> {
+        debug_assert!(self.cache.is_some());
+        LogView::open_beyond(&self.disk, &self.intact)
+    }
+
+    /// The intact segments of [`Diagnosis::disk`]. None is known once the files may change.
+    fn intact_after_steps(&self) -> IntactSegments {
+        match self.cache {
+            Some(_) => self.overlay.intact().clone(),
+            None => IntactSegments::default(),
+        }
     }
 
     /// Must accompany any change of the overlay or the superblock.
@@ -487,7 +496,8 @@ impl Diagnosis {
 
     pub(crate) fn view_of(&self, chain: &SalvagedChain) -> LogView {
         let segments = chain.segments.iter().map(|one| (Arc::clone(&one.segment), one.end)).collect();
-        LogView::of(&self.disk(), &self.superblock, segments).with_codecs_of(&self.request.options)
+        LogView::of(&self.disk(), &self.superblock, segments, &self.intact_after_steps())
+            .with_codecs_of(&self.request.options)
     }
 
     pub(crate) fn chain(&self) -> Result<Arc<SalvagedChain>> {
@@ -496,7 +506,11 @@ impl Diagnosis {
     }
 
     pub(crate) fn chain_from(&self, oldest: SegmentId) -> Result<SalvagedChain> {
-        SalvagedChain::read(&self.disk(), &Superblock { oldest, ..self.superblock })
+        SalvagedChain::read(
+            &self.disk(),
+            &Superblock { oldest, ..self.superblock },
+            &self.intact_after_steps(),
+        )
     }
 
     /// The directory as the steps leave it.
@@ -572,7 +586,7 @@ fn lost_superblock(disk: &Arc<dyn Disk>, request: &Request, error: Error) -> Res
     match (&error, Dirs::of(disk).standby()) {
         // A new superblock would turn the part that was copied into a log that looks whole.
         (Error::Corruption(c), _) if c.is_unfinished_copy() => Err(error),
-        (Error::Corruption(_), _) if may_rebuild => damage_on(disk, &mut IntactSegments::default()),
+        (Error::Corruption(_), _) if may_rebuild => damage_on(disk, &IntactSegments::default()),
         (Error::Standby { problem: StandbyProblem::Missing, .. }, Some(standby))
             if may_rebuild && !segments_from(SegmentId::default(), &standby)?.is_empty() =>
         {

@@ -56,14 +56,14 @@ use crate::error::{Corruption, Error, LogUuid, RepairProblem, Result};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::{Checkpoint, Superblock};
 use crate::format::{DATA_START, PAGE, align_up};
-use crate::inspect::verify::{IntactSegments, damage_beyond, damage_on};
+use crate::inspect::verify::{damage_beyond, damage_on};
 use crate::inspect::view::LogView;
 use crate::io::{Access, Dirs, Disk, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::random::random_u64;
 use crate::wal::options::ReadMode;
 use crate::wal::recovery::{
-    Copied, FooterState, History, KeptSegment, LostData, Prefix, Rebuilt, Rewrite, rebuild,
+    Copied, FooterState, History, IntactSegments, KeptSegment, LostData, Prefix, Rebuilt, Rewrite, rebuild,
 };
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, clear_footer};
 
@@ -142,6 +142,7 @@ pub struct Plan {
     superblock: Superblock,
     rebuilt: Option<Rebuilt>,
     prefix: Prefix,
+    intact: IntactSegments,
     problems: Vec<Corruption>,
     problems_left: Vec<Corruption>,
     loss: Option<Loss>,
@@ -159,11 +160,11 @@ impl Plan {
     /// directory to a healthy device and repair the copy; [`Error::UnsupportedVersion`],
     /// [`Error::Foreign`].
     pub fn of(disk: &Arc<dyn Disk>, choice: Choice) -> Result<Plan> {
-        Plan::beyond(disk, choice, IntactSegments::default())
+        Plan::beyond(disk, choice, &IntactSegments::default())
     }
 
     /// Like [`Plan::of`], but does not verify the `intact` segments again.
-    fn beyond(disk: &Arc<dyn Disk>, choice: Choice, mut intact: IntactSegments) -> Result<Plan> {
+    fn beyond(disk: &Arc<dyn Disk>, choice: Choice, intact: &IntactSegments) -> Result<Plan> {
         let found = SuperblockFile::read(disk);
         let (superblock, rebuilt) = match (choice, found) {
             (Choice::RebuildSuperblock { owner, oldest }, Err(Error::Corruption(_))) => {
@@ -172,12 +173,12 @@ impl Plan {
             }
             (_, found) => (found?, None),
         };
-        let problems = damage_on(disk, &mut intact)?;
+        let problems = damage_on(disk, intact)?;
         let problems_left = match &rebuilt {
             Some(rebuilt) => damage_beyond(disk, &rebuilt.superblock, intact)?,
             None => Vec::new(),
         };
-        let prefix = Prefix::read(disk, &superblock)?;
+        let prefix = Prefix::read(disk, &superblock, intact)?;
         let broken = problems.iter().any(|p| p.reason != crate::error::CorruptionReason::Footer);
         let loss = match (choice, prefix.kept.last()) {
             (Choice::Cut, None) if broken => {
@@ -187,7 +188,7 @@ impl Plan {
             (Choice::Cut, Some(last)) if broken => Some(Loss::after(last, &prefix.beyond, &superblock)?),
             _ => None,
         };
-        let accepted = LogView::open_on(disk).is_ok();
+        let accepted = LogView::open_beyond(disk, intact).is_ok_and(|view| view.damage().is_none());
         let dirs = Dirs::of(disk);
         let directories = Vec::new();
         Ok(Plan {
@@ -196,6 +197,7 @@ impl Plan {
             superblock,
             rebuilt,
             prefix,
+            intact: intact.clone(),
             problems,
             problems_left,
             loss,
@@ -257,7 +259,8 @@ impl Plan {
     #[must_use]
     pub fn remaining(&self) -> LogView {
         let segment = |k: &KeptSegment| (Arc::clone(&k.member.segment), k.end);
-        LogView::of(self.dirs.disk(), &self.superblock, self.prefix.kept.iter().map(segment).collect())
+        let segments = self.prefix.kept.iter().map(segment).collect();
+        LogView::of(self.dirs.disk(), &self.superblock, segments, &self.intact)
     }
 
     /// Whether the truncation discards the record of the log's checkpoint.

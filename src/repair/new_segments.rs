@@ -22,6 +22,7 @@ use crate::lsn::{Lsn, SegmentId};
 use crate::util::random::random_u64;
 use crate::util::size_conversions::{in_header, in_memory};
 use crate::wal::commit::Batch;
+use crate::wal::recovery::IntactSegments;
 
 /// The size at which a batch becomes a block, unless the segments are smaller.
 const BLOCK_BYTES: u64 = 256 << 10;
@@ -196,7 +197,7 @@ impl NewSegments {
         self.write_block(&[])?;
         self.sync_current()?;
         sync_names(&*self.disk)?;
-        let mut overlay = Overlay::over(&self.disk);
+        let mut overlay = Overlay::over(&self.disk, IntactSegments::default());
         overlay.set_superblock(self.recorded_in(self.superblock));
         for name in &self.names {
             overlay.substitute(name, Substitute { disk: Arc::clone(&self.disk), name: temporary(name) });

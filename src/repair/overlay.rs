@@ -7,11 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use crate::error::Result;
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, Superblock};
 use crate::io::patched::{Patch, Patched};
 use crate::io::read_only::{ReadDisk, ReadOnly};
 use crate::io::{Access, Disk, File};
+use crate::wal::recovery::{IntactSegments, Unchained, UnchainedSegment};
 
 /// A file that takes the place of one of the log's segments.
 #[derive(Clone, Debug)]
@@ -26,12 +28,14 @@ pub(super) struct Overlay {
     superblock: Option<Superblock>,
     substitutes: BTreeMap<String, Substitute>,
     patches: BTreeMap<String, Vec<Patch>>,
+    /// Shared with the real directory and with clones, until a segment differs.
+    intact: IntactSegments,
 }
 
 impl Overlay {
-    pub(super) fn over(disk: &Arc<dyn Disk>) -> Overlay {
+    pub(super) fn over(disk: &Arc<dyn Disk>, intact: IntactSegments) -> Overlay {
         let disk = Arc::clone(disk);
-        Overlay { disk, superblock: None, substitutes: BTreeMap::new(), patches: BTreeMap::new() }
+        Overlay { disk, superblock: None, substitutes: BTreeMap::new(), patches: BTreeMap::new(), intact }
     }
 
     pub(super) fn as_disk(&self) -> Arc<dyn Disk> {
@@ -47,10 +51,21 @@ impl Overlay {
     pub(super) fn substitute(&mut self, name: &str, file: Substitute) {
         self.patches.retain(|patched, _| parse_file_name(patched) != parse_file_name(name));
         self.substitutes.insert(name.to_owned(), file);
+        self.intact = self.intact.without(|other| other == name);
     }
 
     pub(super) fn patch(&mut self, name: &str, patch: Patch) {
         self.patches.entry(name.to_owned()).or_default().push(patch);
+        self.intact = self.intact.without(|other| other == name);
+    }
+
+    pub(super) fn intact(&self) -> &IntactSegments {
+        &self.intact
+    }
+
+    /// The segments, each read on its own.
+    pub(super) fn segments(&self, superblock: &Superblock) -> Result<Vec<UnchainedSegment>> {
+        Ok(Unchained::read(&self.as_disk(), superblock, &self.intact)?.segments)
     }
 
     pub(super) fn substitutes(&self) -> &BTreeMap<String, Substitute> {

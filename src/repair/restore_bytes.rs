@@ -30,7 +30,9 @@ use crate::io::patched::{Patch, Patched};
 use crate::io::{Access, Disk, names, read_full_at};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::size_conversions::in_memory;
-use crate::wal::recovery::{ChainSegment, Unchained, UnchainedSegment, rebuild_pages, scan_sealed, walk};
+use crate::wal::recovery::{
+    ChainSegment, IntactSegments, UnchainedSegment, rebuild_pages, scan_sealed, walk,
+};
 use crate::wal::segment::{Segment, cleared_footer, corrected_footer};
 
 /// A step that restores bytes of a segment's file. It loses nothing.
@@ -82,7 +84,7 @@ impl Restorer<'_> {
 
     /// The segments that have one of the problems.
     fn corrupt_segments(&self) -> Result<Vec<UnchainedSegment>> {
-        let mut segments = Unchained::read(&self.overlay.as_disk(), self.superblock)?.segments;
+        let mut segments = self.overlay.segments(self.superblock)?;
         segments.retain(|one| self.problems.iter().any(|c| c.file == one.segment.path));
         Ok(segments)
     }
@@ -207,7 +209,7 @@ impl Restorer<'_> {
                     continue;
                 }
                 let tried = self.with_file(backup.disk(), &name);
-                let segments = Unchained::read(&tried.as_disk(), self.superblock)?.segments;
+                let segments = tried.segments(self.superblock)?;
                 let find = |id| segments.iter().find(|one| one.segment.id() == id);
                 let Some(one) = find(id).filter(|one| backup.is_copy_up_to(one.end)) else { continue };
                 // The file must continue an intact predecessor, which would otherwise look corrupt.
@@ -232,7 +234,7 @@ impl Restorer<'_> {
         let is_followed = |last: &UnchainedSegment| {
             Some(last.segment.id()) < superblock.newest || last.end < superblock.durable
         };
-        let mut last = Unchained::read(&self.overlay.as_disk(), superblock)?.segments.pop();
+        let mut last = self.overlay.segments(superblock)?.pop();
         for name in names(&**backup)? {
             let Some((id, _)) = parse_file_name(&name) else { continue };
             let first = last.as_ref().map_or(superblock.oldest, |last| last.segment.id());
@@ -245,8 +247,7 @@ impl Restorer<'_> {
             {
                 continue;
             }
-            let tried = self.with_file(backup, &name).as_disk();
-            let mut segments = Unchained::read(&tried, superblock)?.segments;
+            let mut segments = self.with_file(backup, &name).segments(superblock)?;
             let Some(one) = segments.pop().filter(|one| one.segment.name == name) else { continue };
             let is_longer = one.end > last.as_ref().map_or(one.segment.first_lsn(), |last| last.end);
             let predecessor = one.predecessor().map(|it| it.id);
@@ -308,7 +309,8 @@ fn is_whole(one: &UnchainedSegment, sb: &Superblock, is_superblock_intact: bool)
         let is_intact = walk(&one.segment, one.previous(), one.end, None)?.damage.is_empty();
         return Ok(is_closed && is_intact && one.end == sb.durable);
     };
-    match scan_sealed(&ChainSegment { segment: Arc::clone(&one.segment), header }, &ended, Lsn::ZERO) {
+    let member = ChainSegment { segment: Arc::clone(&one.segment), header };
+    match scan_sealed(&member, &ended, Lsn::ZERO, &IntactSegments::default()) {
         Err(Error::Corruption(_)) => Ok(false),
         scanned => scanned.map(|_| true),
     }

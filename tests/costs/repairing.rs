@@ -69,6 +69,33 @@ fn a_plan_verifies_the_log_once_and_buffers_its_reads() {
     }
 }
 
+/// The newest segment is larger than all the others together, and mostly unwritten.
+#[test]
+fn a_plan_searches_the_newest_segment_once() {
+    const NEWEST: u64 = 16 << 20;
+    let _alone = ALONE.lock();
+    let dir = quick_dir();
+    let size = corrupt_log(dir.path(), 256 << 10);
+    // A plan would search a spare file too.
+    let large = options(NEWEST).spare_segments(0);
+    let log = GroupOptions::new().wal(large).open_on(Meter::default().disk(dir.path())).unwrap();
+    log.create_group(2, None).unwrap();
+    log.close().unwrap();
+    let newest = LogView::open(dir.path()).unwrap().segments().last().unwrap().capacity();
+    assert!(newest > size, "{newest}");
+    let meter = Meter::default();
+    let disk = meter.disk(dir.path());
+    for rules in [None, Some(Rules::of_plain_groups())] {
+        let cost = meter.cost_of(|| {
+            let diagnosis = Diagnosis::of(&disk, Request::default()).unwrap();
+            drop(diagnosis.view().unwrap());
+            assert!(RepairPlan::of(diagnosis, rules).unwrap().has_loss());
+        });
+        println!("{size} bytes: {cost:?}");
+        assert!(cost.bytes_read < NEWEST + 3 * size, "{cost:?}");
+    }
+}
+
 #[test]
 fn a_diagnosis_reads_the_chain_once_for_all_its_views() {
     let _alone = ALONE.lock();

@@ -48,12 +48,14 @@ fn write(wal: &Wal, done: &AtomicBool, commits: &AtomicU64) {
 
 /// Runs read passes, and returns a message for each one that reports a problem.
 fn false_reports(dir: &Path, passes: u64) -> Vec<String> {
+    let problem_in = |report: VerifyReport| (report.verdict() != Verdict::Whole).then(|| report.to_string());
     let mut wrong = Vec::new();
     for n in 0..passes {
         let problem = match n % 4 {
-            0 => verify(dir).map(|report| (report.verdict() != Verdict::Whole).then(|| report.to_string())),
+            0 => verify(dir).map(problem_in),
             1 => LogView::open_damaged(dir).map(|view| view.damage().map(ToString::to_string)),
-            _ => LogView::open(dir).map(|_| None),
+            2 => LogView::open(dir).map(|_| None),
+            _ => LogView::open(dir).and_then(|view| view.verify(|_| {})).map(problem_in),
         };
         wrong.extend(problem.unwrap_or_else(|e| Some(e.to_string())).map(|word| format!("pass {n}: {word}")));
     }
@@ -95,6 +97,20 @@ fn no_false_corruption_with_fast_writer() {
         );
         assert!(wrong.is_empty(), "{} of {completed} read passes, e.g. {}", wrong.len(), wrong[0]);
     }
+}
+
+/// The view's scan of the newest segment ends below what the superblock proves later.
+#[test]
+fn a_view_that_the_writer_has_passed_verifies_the_newer_records_too() {
+    let dir = directory();
+    let wal = Wal::open(dir.path()).unwrap();
+    wal.append(b"first").unwrap();
+    let view = LogView::open(dir.path()).unwrap();
+    let second = wal.append(b"second").unwrap();
+    wal.close().unwrap();
+    let report = view.verify(|_| {}).unwrap();
+    assert_eq!(report.verdict(), Verdict::Whole, "{report}");
+    assert!(report.end_lsn > second);
 }
 
 /// Not a test: the writer process that the next test suspends.

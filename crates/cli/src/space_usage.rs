@@ -117,17 +117,12 @@ impl Usage {
     }
 }
 
-/// Whether a log can have groups, if none of its labels has a higher kind than this.
-pub(crate) fn may_be_of_groups(max_label_kind: u8) -> bool {
-    max_label_kind >= *LABEL_KINDS.start()
-}
-
 /// Detects which layer wrote the log in this directory. A Raft log has a snapshot directory from
 /// its first open; if that was lost, the records are examined instead.
 ///
 /// The application's own records may precede those of groups, so every record header is examined
-/// before a log is taken for one without groups. A command that verifies it anyway begins with
-/// [`likely_kind`] instead, and checks [`may_be_of_groups`] afterwards.
+/// before a log is taken for one without groups. That is free once the view is verified, so a
+/// command that verifies it anyway begins with [`likely_kind`].
 pub(crate) fn kind(dir: &Path, log: &LogView) -> Kind {
     kind_by_first(usize::MAX, dir, log, drop)
 }
@@ -182,6 +177,9 @@ fn kind_by_first(
         return Kind::Raft;
     }
     let has_group_record = |segment: &SegmentReader| {
+        if log.label_kinds(segment).end() < LABEL_KINDS.start() {
+            return false;
+        }
         let mut heads = segment.salvage().filter_map(|head| head.map_err(&mut on_error).ok()).take(records);
         heads.any(|head| head.label.is_some_and(|label| LABEL_KINDS.contains(&label.kind)))
     };

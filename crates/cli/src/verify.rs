@@ -260,10 +260,8 @@ pub(crate) fn verify_disk(disk: &Arc<dyn Disk>) -> Result<Verified, Failure> {
             Kind::Groups => break verify_groups(disk, &log, progress())?,
             Kind::Records => {}
         }
-        let report = seawall::inspect::verify_on_with(disk, progress())?;
-        if space_usage::may_be_of_groups(report.max_label_kind()) {
-            kind = space_usage::certain_kind(disk.path(), &log)?;
-        }
+        let report = log.verify(progress())?;
+        kind = space_usage::certain_kind(disk.path(), &log)?;
         if kind == Kind::Records {
             break of_records(report, Some(&log))?;
         }

@@ -13,7 +13,7 @@ use crate::error::{Corruption, Error as LogError};
 use crate::groups::types::error::{ContentProblem, Error, Result};
 use crate::groups::types::problem::Problem;
 use crate::inspect::read_retry::{Fault, Location, Outcome, unsettled, until_certain};
-use crate::inspect::verify_on_with;
+use crate::inspect::verify::verify_beyond;
 use crate::io::Disk;
 use crate::{LogView, Options, SegmentId, Verdict, VerifyProgress, VerifyReport, open_log};
 
@@ -88,14 +88,35 @@ pub fn verify_from(
     options: &Options,
     progress: impl FnMut(VerifyProgress),
 ) -> Result<GroupVerifyReport> {
-    let log = verify_on_with(disk, progress)?;
-    let Verified { seen: (groups, missing), problems } = verify_groups(opened, disk, options, look)?;
+    let (log, view) = verify_wal(opened, disk, options, progress)?;
+    let Verified { seen: (groups, missing), problems } = verify_groups(view.as_ref(), disk, options, look)?;
     Ok(GroupVerifyReport { log, groups, problems, unchecked: missing.into_iter().collect() })
 }
 
 /// The problems that [`verify_on`] finds beyond those of the WAL, which is not verified.
-pub(in crate::groups) fn problems_of_groups(disk: &Arc<dyn Disk>, options: &Options) -> Result<Vec<Error>> {
-    Ok(verify_groups(None, disk, options, look)?.problems)
+pub(in crate::groups) fn problems_of_groups(log: &LogView, options: &Options) -> Result<Vec<Error>> {
+    Ok(verify_groups(Some(log), log.disk(), options, look)?.problems)
+}
+
+/// Verifies the WAL. Also returns `opened`, or else a new view if the log's identity is readable.
+/// The verification and the view share their scans.
+pub(crate) fn verify_wal(
+    opened: Option<&LogView>,
+    disk: &Arc<dyn Disk>,
+    options: &Options,
+    progress: impl FnMut(VerifyProgress),
+) -> crate::Result<(VerifyReport, Option<LogView>)> {
+    let intact = opened.map(LogView::intact).cloned().unwrap_or_default();
+    let report = verify_beyond(disk, &intact, progress)?;
+    if let Some(opened) = opened {
+        return Ok((report, Some(opened.clone())));
+    }
+    let view = match LogView::open_beyond(disk, &intact) {
+        Ok(view) => Some(view.with_codecs_of(options)),
+        Err(LogError::Corruption(_)) => None,
+        Err(e) => return Err(e),
+    };
+    Ok((report, view))
 }
 
 /// The number of groups, and the codec or key that is missing.
@@ -115,7 +136,8 @@ pub(crate) struct Verified<T, E> {
 
 /// Checks the log's owner, and runs `look` until its findings cannot be caused by a concurrent
 /// writer. `look` returns its result and the problems that it found. The first pass uses `opened`,
-/// unless a writer has released any of it, because each new view scans the newest segment.
+/// unless a writer has released any of it. A later pass must see the writer's newer records, and
+/// so scans the newest segment again.
 pub(crate) fn verify_groups<T: Default, E: Problem>(
     opened: Option<&LogView>,
     disk: &Arc<dyn Disk>,

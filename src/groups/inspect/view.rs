@@ -7,12 +7,13 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 use crate::error::{Corruption, Error as LogError};
 use crate::groups::codec::key_record::{KeyAction, KeyKind, KeyRecord};
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::codec::{Kind, StateKind};
-use crate::groups::open::replay::{MergeError, Part, Salvaged, log_keys_of, merge, salvage_cached};
+use crate::groups::open::replay::{MergeError, Part, Salvaged, log_keys_of, merge, salvage};
 use crate::groups::summary::builder::States;
 use crate::groups::summary::decode::Effects;
 use crate::groups::summary::{Before, Effect};
@@ -27,11 +28,12 @@ use crate::wal::segment::{RecordHead, SegmentReader};
 use crate::{Label, LogView, Lsn};
 
 /// A snapshot of the groups of a log.
+#[derive(Clone)]
 pub struct GroupView {
-    groups: BTreeMap<u64, GroupContents>,
-    log_keys: KeyTable,
+    groups: BTreeMap<u64, Arc<GroupContents>>,
+    log_keys: Arc<KeyTable>,
     /// The LSNs of the newest records of all keys.
-    key_records: HashSet<Lsn>,
+    key_records: Arc<HashSet<Lsn>>,
     history: u64,
 }
 
@@ -57,7 +59,12 @@ impl GroupView {
     fn new(log: &LogView, groups: BTreeMap<u64, GroupContents>, log_keys: KeyTable) -> Result<GroupView> {
         let tables = groups.values().map(|contents| &contents.keys).chain([&log_keys]);
         let key_records = tables.flat_map(KeyTable::iter).map(|(_, stored)| stored.record.lsn).collect();
-        Ok(GroupView { groups, log_keys, key_records, history: log.history()? })
+        Ok(GroupView {
+            key_records: Arc::new(key_records),
+            groups: groups.into_iter().map(|(id, contents)| (id, Arc::new(contents))).collect(),
+            log_keys: Arc::new(log_keys),
+            history: log.history()?,
+        })
     }
 
     /// The groups of this log. Reads the headers of all its records.
@@ -97,7 +104,14 @@ impl GroupView {
     /// # Errors
     /// As [`GroupView::of`], except for problems of the log and its groups.
     pub fn salvage(log: &LogView) -> Result<(GroupView, Vec<Error>)> {
-        GroupView::salvage_with(log, States::Decoded)
+        // A tool asks several times: for the log's kind, to verify it, and to show it.
+        let cached = log.replayed().get().and_then(|replayed| replayed.downcast_ref());
+        if let Some(salvaged) = cached.cloned() {
+            return Ok(salvaged);
+        }
+        let salvaged = GroupView::salvage_with(log, States::Decoded)?;
+        log.replayed().get_or_init(|| Box::new(salvaged.clone()));
+        Ok(salvaged)
     }
 
     /// Like [`GroupView::salvage`], but falls back on the labels of the records if a codec or a key
@@ -124,7 +138,7 @@ impl GroupView {
 
     fn salvage_with(log: &LogView, states: States) -> Result<(GroupView, Vec<Error>)> {
         let Salvaged { groups: mut merged, mut log_keys, problems: mut wrong } =
-            salvage_cached(log.segments(), states, log.newest_summary())?;
+            salvage(log.segments(), states)?;
         if states == States::FromLabels {
             // The fields and keys that came from footers may be outdated.
             for (_, contents) in &mut merged {
@@ -164,7 +178,7 @@ impl GroupView {
     /// The last entry of this group, or the last purged one if there are no entries.
     #[must_use]
     pub fn last(&self, group: u64) -> Option<Position> {
-        self.groups.get(&group).and_then(GroupContents::last)
+        self.get(group).and_then(GroupContents::last)
     }
 
     /// The state of this group.
@@ -177,7 +191,7 @@ impl GroupView {
     /// exist.
     pub fn keys(&self, scope: KeyScope) -> impl Iterator<Item = (&[u8], &[u8])> {
         let keys = match scope {
-            KeyScope::Log => Some(&self.log_keys),
+            KeyScope::Log => Some(&*self.log_keys),
             KeyScope::Group(group) => self.groups.get(&group).map(|contents| &contents.keys),
         };
         keys.into_iter().flat_map(KeyTable::iter).map(|(key, stored)| (key, stored.value))
@@ -261,7 +275,7 @@ impl GroupView {
     // For protocol layers, which check their own rules on the groups.
 
     pub(crate) fn contents(&self) -> impl Iterator<Item = (u64, &GroupContents)> {
-        self.groups.iter().map(|(id, contents)| (*id, contents))
+        self.groups.iter().map(|(id, contents)| (*id, &**contents))
     }
 
     pub(crate) fn history(&self) -> u64 {
@@ -269,7 +283,7 @@ impl GroupView {
     }
 
     pub(crate) fn get(&self, group: u64) -> Option<&GroupContents> {
-        self.groups.get(&group)
+        self.groups.get(&group).map(Arc::as_ref)
     }
 
     pub(crate) fn remove(&mut self, group: u64) {

@@ -22,7 +22,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::ops::{Range, RangeInclusive};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use crate::error::Error as LogError;
 use crate::groups::codec::Kind;
@@ -186,24 +186,6 @@ impl Part {
         Ok(Part { segment: segment.clone(), summary: summary.encode(), from_footer: false })
     }
 
-    /// Like [`Part::salvage`] with decoded states, but reads an intact segment only if `cached` has
-    /// no summary yet.
-    fn salvage_once(
-        segment: &SegmentReader,
-        cached: &OnceLock<Summary>,
-        wrong: &mut Vec<Error>,
-    ) -> Result<Part> {
-        if let Some(summary) = cached.get() {
-            return Ok(Part { segment: segment.clone(), summary: summary.clone(), from_footer: false });
-        }
-        let known = wrong.len();
-        let part = Part::salvage(segment, States::Decoded, wrong)?;
-        if wrong.len() == known {
-            cached.get_or_init(|| part.summary.clone());
-        }
-        Ok(part)
-    }
-
     fn of_piece(segment: &SegmentReader, blocks: &Range<Lsn>) -> Result<Part> {
         let summary = builder::summarize_piece(segment, blocks)?;
         Ok(Part { segment: segment.clone(), summary, from_footer: false })
@@ -289,25 +271,12 @@ pub(in crate::groups) struct Salvaged {
 /// Salvages the groups of these segments. Only the first problem of each group is reported, and the
 /// group keeps the state it had before that problem.
 pub(in crate::groups) fn salvage(segments: &[SegmentReader], states: States) -> Result<Salvaged> {
-    salvage_cached(segments, states, &OnceLock::new())
-}
-
-/// Like [`salvage`], with a cache for the summary of the newest segment.
-pub(in crate::groups) fn salvage_cached(
-    segments: &[SegmentReader],
-    states: States,
-    newest_summary: &OnceLock<Summary>,
-) -> Result<Salvaged> {
     let mut parts = Vec::new();
     let mut wrong = Vec::new();
-    let newest = segments.last().map(SegmentReader::id);
     for segment in segments.iter().filter(|s| s.first_lsn() < s.end_lsn()) {
         // A valid footer describes the segment's contents even if its records are corrupt.
         let part = match segment.summary() {
             Some(summary) => Part::of_footer(segment, summary),
-            None if states == States::Decoded && Some(segment.id()) == newest => {
-                Part::salvage_once(segment, newest_summary, &mut wrong)?
-            }
             None => Part::salvage(segment, states, &mut wrong)?,
         };
         parts.push(part);

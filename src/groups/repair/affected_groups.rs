@@ -10,7 +10,6 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::LogView;
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
 use crate::groups::open::replay::of_segments;
 use crate::groups::summary::SegmentSummary;
@@ -21,8 +20,8 @@ use crate::wal::segment::SegmentReader;
 /// Fails unless the log opens, and each corrupt segment has a valid footer.
 pub(super) fn check(diagnosis: &Diagnosis) -> Result<()> {
     let disk = diagnosis.disk();
-    let view = match LogView::open_damaged_on(&disk) {
-        Ok(view) => view.with_codecs_of(&diagnosis.request().options),
+    let view = match diagnosis.open_view() {
+        Ok(view) => view,
         // Without a superblock not even the identity of the log is known.
         Err(LogError::Corruption(c)) if c.reason != CorruptionReason::Superblock => {
             return refuse(&c.file, RepairProblem::BrokenChain);

@@ -103,7 +103,7 @@ impl GroupSteps {
             has_corrupt_segment: !problems.is_empty(),
             is_patched: false,
             opens: gaps.is_empty() && !remains.has_unreadable_metadata && problems.iter().all(is_accepted),
-            other_records: view.segments().iter().map(|segment| other_records(segment).count()).sum(),
+            other_records: view.segments().iter().map(|segment| other_records(&view, segment).count()).sum(),
             has_archiver: Mark::read_all(&*diagnosis.disk())?.is_some(),
             has_source_changed: sources.iter().any(|source| source.view.has_changed().unwrap_or(false)),
             sources,

@@ -31,7 +31,6 @@ use crate::format::DATA_START;
 use crate::groups::handles::log::GroupLog;
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::options::GroupOptions;
-use crate::inspect::verify_on;
 use crate::io::Disk;
 use crate::repair::{
     Consent, Diagnosis, Layer, Marks, OfflineLog, Only, Repaired, Repairing, Salvage, SpaceNeeded,
@@ -87,7 +86,6 @@ impl RepairPlan {
             groups: None,
             cleanup: Cleanup::None,
         };
-        let disk = plan.diagnosis.disk();
         let options = plan.diagnosis.request().options.clone();
         let only = plan.diagnosis.request().only;
         let is_corrupt = !plan.diagnosis.problems_left().is_empty();
@@ -95,11 +93,11 @@ impl RepairPlan {
             affected_groups::check(&plan.diagnosis)?;
         }
         if let Some(Rules(protocol)) = &plan.rules {
-            plan.group_problems = protocol.verify(&disk, &options)?;
+            plan.group_problems = protocol.verify(&plan.diagnosis.open_view()?, &options)?;
         }
         if only.is_none() && !is_corrupt && !plan.diagnosis.view()?.would_cut().is_empty() {
             // Verification tells a torn tail from the block that a writer is writing.
-            plan.torn = verify_on(&disk)?.torn;
+            plan.torn = plan.diagnosis.view()?.verify(|_| {})?.torn;
             if plan.diagnosis.view()?.check_keys_and_codecs().is_err() {
                 // Only an open truncates it, and that must not keep the other steps from working.
                 plan.torn.retain(|cut| cut.has_flipped_bit);
@@ -476,10 +474,12 @@ impl RepairPlan {
         let mut segments = repairing.new_segments()?;
         write::rewrite(steps, options, &mut segments)?;
         let result = segments.finish()?;
-        if !verify_on(&result)?.is_ok() || !protocol.verify(&result, options)?.is_empty() {
+        let view = LogView::open_damaged_on(&result)?.with_codecs_of(options);
+        if !view.verify(|_| {})?.is_ok() || !protocol.verify(&view, options)?.is_empty() {
             let path = result.path().to_owned();
             return Err(LogError::Repair { path, problem: RepairProblem::Unverified }.into());
         }
+        drop(view);
         self.close_files();
         Ok(repairing.replace_all_segments(segments)?)
     }

@@ -226,8 +226,12 @@ fn pieces_of(segment: &SegmentReader) -> Result<Vec<Piece>> {
 }
 
 /// The records that another user of the log has appended, as far as their headers can be read.
-pub(super) fn other_records(segment: &SegmentReader) -> impl Iterator<Item = Lsn> + '_ {
-    let heads = segment.salvage().flatten();
+pub(super) fn other_records<'a>(
+    log: &LogView,
+    segment: &'a SegmentReader,
+) -> impl Iterator<Item = Lsn> + use<'a> {
+    let may_have_any = log.label_kinds(segment).start() < LABEL_KINDS.start();
+    let heads = may_have_any.then(|| segment.salvage()).into_iter().flatten().flatten();
     heads
         .filter(|head| head.label.is_none_or(|label| !LABEL_KINDS.contains(&label.kind)))
         .map(|head| head.lsn)

@@ -52,7 +52,7 @@ pub(crate) trait Protocol: fmt::Debug + Send {
     }
 
     /// Verifies the groups, as `verify` does after it has verified the segments.
-    fn verify(&self, disk: &Arc<dyn Disk>, options: &Options) -> Result<Vec<GroupProblem>>;
+    fn verify(&self, log: &LogView, options: &Options) -> Result<Vec<GroupProblem>>;
 
     /// Whether an open would accept the group.
     fn is_complete(&self, id: u64, contents: &GroupContents) -> bool {
@@ -134,8 +134,8 @@ impl Protocol for Opaque {
         self.has_replicas
     }
 
-    fn verify(&self, disk: &Arc<dyn Disk>, options: &Options) -> Result<Vec<GroupProblem>> {
-        let problems = problems_of_groups(disk, options)?;
+    fn verify(&self, log: &LogView, options: &Options) -> Result<Vec<GroupProblem>> {
+        let problems = problems_of_groups(log, options)?;
         problems.into_iter().map(|error| GroupProblem::of(&error).ok_or(error)).collect()
     }
 

@@ -52,10 +52,14 @@ impl Runs {
     }
 
     pub(super) fn set(&mut self, index: u64, slot: Slot) {
-        if self.get(index).is_some() {
+        // A draft begins with its entries in order, and in a stream each is a run of its own.
+        let is_last = self.0.last_key_value().is_none_or(|(_, last)| last.indexes.end <= index);
+        if !is_last && self.get(index).is_some() {
             self.remove(index..index + 1);
         }
-        match self.0.range_mut(..index).next_back() {
+        let before =
+            if is_last { self.0.iter_mut().next_back() } else { self.0.range_mut(..index).next_back() };
+        match before {
             Some((_, run)) if run.indexes.end == index && run.slot == slot => run.indexes.end += 1,
             _ => drop(self.0.insert(index, Run { indexes: index..index + 1, slot })),
         }

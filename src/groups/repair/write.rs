@@ -129,7 +129,7 @@ impl Rewriter<'_> {
 
     fn other_records(&mut self) -> Result<()> {
         for segment in self.view.segments() {
-            for lsn in other_records(segment) {
+            for lsn in other_records(self.view, segment) {
                 let record = match segment.read(lsn) {
                     Err(LogError::Corruption(_)) => continue,
                     record => record?,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::intact_segments::IntactSegments;
 use super::progress::Meter;
 use super::report::{SegmentCheck, VerifyReport};
 use crate::error::{CorruptionReason, Error, Result, Witness};
@@ -15,15 +14,15 @@ use crate::wal::observe::recovery_report::Cut;
 use crate::wal::options::{ReadMode, TailPolicy};
 use crate::wal::parallel::Cores;
 use crate::wal::recovery::{
-    Catalog, ChainSegment, Counts, ScanOptions, Unchained, UnchainedSegment, is_log_name, proven_by,
-    scan_tail, walk, witness,
+    Catalog, ChainSegment, Counts, IntactSegments, ScanOptions, Unchained, UnchainedSegment, is_log_name,
+    proven_by, scan_sealed, scan_tail, walk, witness,
 };
 use crate::wal::segment::{Segment, SuperblockFile, has_corrupt_footer, last_block_end, load_footer};
 
 /// Reads the whole log and reports all faults. A concurrent writer's changes may appear as faults.
 pub(super) fn check(
     disk: &Arc<dyn Disk>,
-    intact: &mut IntactSegments,
+    intact: &IntactSegments,
     meter: &mut Meter<'_>,
 ) -> Result<VerifyReport> {
     let sb = match SuperblockFile::read(disk) {
@@ -54,7 +53,7 @@ pub(super) fn check(
 pub(super) fn check_under(
     disk: &Arc<dyn Disk>,
     sb: &Superblock,
-    intact: &mut IntactSegments,
+    intact: &IntactSegments,
     meter: &mut Meter<'_>,
 ) -> Result<VerifyReport> {
     let mut report = VerifyReport { uuid: Some(sb.uuid), owner: sb.owner, ..VerifyReport::empty() };
@@ -73,16 +72,17 @@ pub(super) fn check_under(
 pub(super) fn cuts_now(disk: &Arc<dyn Disk>) -> Result<Vec<Cut>> {
     let sb = SuperblockFile::read(disk)?;
     let catalog = Catalog::read(disk, &sb, Access::Read)?;
-    Ok(scan_tail(&catalog, &sb, newest_only())?.into_cuts())
+    Ok(scan_tail(&catalog, &sb, newest_only(&IntactSegments::default()))?.into_cuts())
 }
 
-fn newest_only() -> ScanOptions {
+fn newest_only(intact: &IntactSegments) -> ScanOptions<'_> {
     ScanOptions {
         policy: TailPolicy::Truncate,
         is_replaceable: None,
         read_mode: ReadMode::Pread,
         cores: Cores::all(),
         newest_only: true,
+        intact,
     }
 }
 
@@ -108,7 +108,7 @@ fn forget_released(report: &mut VerifyReport, oldest: SegmentId) {
 fn in_order(
     catalog: &Catalog,
     sb: &Superblock,
-    intact: &mut IntactSegments,
+    intact: &IntactSegments,
     report: &mut VerifyReport,
     meter: &mut Meter<'_>,
 ) -> Result<()> {
@@ -124,7 +124,7 @@ fn in_order(
         check_sealed(member, &end, sb.covered(), intact, report)?;
         meter.add(extent(&member.segment, end.end));
     }
-    check_newest(catalog, sb, report)?;
+    check_newest(catalog, sb, intact, report)?;
     if !catalog.members.is_empty() {
         meter.add(room);
     }
@@ -141,13 +141,13 @@ fn check_sealed(
     member: &ChainSegment,
     end: &Predecessor,
     covered: Lsn,
-    intact: &mut IntactSegments,
+    intact: &IntactSegments,
     report: &mut VerifyReport,
 ) -> Result<()> {
     let segment = &member.segment;
     let footer = load_footer(segment, end.end, ReadMode::Pread)?;
     let has_footer = footer.is_some();
-    let scanned = intact.scan(member, end, covered);
+    let scanned = scan_sealed(member, end, covered, intact);
     let mut bad_footer = !has_footer && has_corrupt_footer(segment, end.end)?;
     if let Some(footer) = footer {
         bad_footer = match &scanned {
@@ -179,9 +179,14 @@ fn check_sealed(
 }
 
 /// Reports the torn tail and all corruption in the newest segment.
-fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -> Result<()> {
+fn check_newest(
+    catalog: &Catalog,
+    sb: &Superblock,
+    intact: &IntactSegments,
+    report: &mut VerifyReport,
+) -> Result<()> {
     let newest = catalog.members.last();
-    match scan_tail(catalog, sb, newest_only()) {
+    match scan_tail(catalog, sb, newest_only(intact)) {
         Ok(tail_scan) => {
             report.end_lsn = tail_scan.end();
             if let Some(newest) = newest {
@@ -207,11 +212,7 @@ fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -
                 found.damage.into_iter().filter(|d| d.lsns.start < proven).for_each(|d| report.add(d));
             }
             report.end_lsn = end;
-            report.segments.push(segment_check(
-                segment,
-                end,
-                Counts::despite_corruption(found.blocks, found.records),
-            ));
+            report.segments.push(segment_check(segment, end, found.counts));
         }
         Err(e) => return Err(e),
     }
@@ -225,7 +226,7 @@ fn file_by_file(
     report: &mut VerifyReport,
     meter: &mut Meter<'_>,
 ) -> Result<()> {
-    let unchained = Unchained::read(disk, sb)?;
+    let unchained = Unchained::read(disk, sb, &IntactSegments::default())?;
     unchained.damage.into_iter().for_each(|d| report.add(d));
     report.foreign = unchained.foreign;
     report.foreign.sort();
@@ -258,7 +259,7 @@ fn check_unchained(unchained: &UnchainedSegment, sb: &Superblock, report: &mut V
             let proven = in_file.max(own).max(sb.durable);
             let found = walk(segment, previous, unchained.end, None)?;
             found.damage.into_iter().filter(|d| d.lsns.start < proven).for_each(|d| report.add(d));
-            Counts::despite_corruption(found.blocks, found.records)
+            found.counts
         }
     };
     report
@@ -277,14 +278,14 @@ fn all_damage(
 ) -> Result<Counts> {
     let found = walk(segment, previous, end, Some(witness))?;
     found.damage.into_iter().for_each(|d| report.add(d));
-    Ok(Counts::despite_corruption(found.blocks, found.records))
+    Ok(found.counts)
 }
 
 /// Like [`all_damage`], for a segment that is intact from the checkpoint on.
 fn covered_damage(member: &ChainSegment, end: Lsn, report: &mut VerifyReport) -> Result<Counts> {
     let found = walk(&member.segment, Some(member.header.previous_digest()), end, None)?;
     report.before_checkpoint.extend(found.damage);
-    Ok(Counts::despite_corruption(found.blocks, found.records))
+    Ok(found.counts)
 }
 
 /// The report of a segment without a footer.
@@ -297,6 +298,5 @@ fn segment_check(segment: &Segment, end: Lsn, counts: Counts) -> SegmentCheck {
         blocks: counts.blocks,
         records: counts.records,
         footer: false,
-        max_label_kind: counts.max_label_kind,
     }
 }

@@ -9,7 +9,6 @@
 //! passes tell whether a concurrent writer caused them ([`crate::inspect::read_retry`]).
 
 mod check;
-mod intact_segments;
 mod progress;
 mod report;
 
@@ -22,10 +21,9 @@ use crate::format::superblock::Superblock;
 use crate::inspect::read_retry::{Location, Outcome, unsettled, until_certain};
 use crate::io::Disk;
 use crate::wal::observe::recovery_report::Cut;
-use crate::wal::recovery::open_log;
+use crate::wal::recovery::{IntactSegments, open_log};
 
 use check::{check, check_under, cuts_now};
-pub(crate) use intact_segments::IntactSegments;
 use progress::Meter;
 pub use progress::VerifyProgress;
 pub use report::{SegmentCheck, Verdict, VerifyReport};
@@ -63,7 +61,16 @@ pub fn verify_on(disk: &Arc<dyn Disk>) -> Result<VerifyReport> {
 /// # Errors
 /// As [`verify`].
 pub fn verify_on_with(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<VerifyReport> {
-    let mut report = check_until_certain(disk, &mut IntactSegments::default(), progress)?;
+    verify_beyond(disk, &IntactSegments::default(), progress)
+}
+
+/// Like [`verify_on_with`], but does not scan the `intact` segments.
+pub(crate) fn verify_beyond(
+    disk: &Arc<dyn Disk>,
+    intact: &IntactSegments,
+    progress: impl FnMut(VerifyProgress),
+) -> Result<VerifyReport> {
+    let mut report = check_until_certain(disk, intact, progress)?;
     if report.is_ok() && !report.torn.is_empty() && is_being_written(disk, &report.torn) {
         report.torn.clear();
     }
@@ -71,13 +78,8 @@ pub fn verify_on_with(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)
 }
 
 /// All corruption in the log. A torn tail is not corruption.
-pub(crate) fn damage_on(disk: &Arc<dyn Disk>, intact: &mut IntactSegments) -> Result<Vec<Corruption>> {
-    report_on(disk, intact).map(|report| report.problems)
-}
-
-/// Like [`verify_on`], but does not wait to see whether a torn tail is being written.
-pub(crate) fn report_on(disk: &Arc<dyn Disk>, intact: &mut IntactSegments) -> Result<VerifyReport> {
-    check_until_certain(disk, intact, |_| {})
+pub(crate) fn damage_on(disk: &Arc<dyn Disk>, intact: &IntactSegments) -> Result<Vec<Corruption>> {
+    check_until_certain(disk, intact, |_| {}).map(|report| report.problems)
 }
 
 /// The corruption that the log would have with this superblock. One pass is enough, because a log
@@ -87,21 +89,21 @@ pub(crate) fn report_on(disk: &Arc<dyn Disk>, intact: &mut IntactSegments) -> Re
 /// As [`verify`].
 #[doc(hidden)]
 pub fn damage_under(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Vec<Corruption>> {
-    damage_beyond(disk, sb, IntactSegments::default())
+    damage_beyond(disk, sb, &IntactSegments::default())
 }
 
 /// Like [`damage_under`], but does not scan the `intact` segments.
 pub(crate) fn damage_beyond(
     disk: &Arc<dyn Disk>,
     sb: &Superblock,
-    mut intact: IntactSegments,
+    intact: &IntactSegments,
 ) -> Result<Vec<Corruption>> {
-    check_under(disk, sb, &mut intact, &mut Meter::new(&mut |_| {})).map(|report| report.problems)
+    check_under(disk, sb, intact, &mut Meter::new(&mut |_| {})).map(|report| report.problems)
 }
 
 fn check_until_certain(
     disk: &Arc<dyn Disk>,
-    intact: &mut IntactSegments,
+    intact: &IntactSegments,
     mut progress: impl FnMut(VerifyProgress),
 ) -> Result<VerifyReport> {
     let mut meter = Meter::new(&mut progress);

@@ -54,9 +54,6 @@ pub struct SegmentCheck {
     pub records: u64,
     /// Whether the segment has a footer. A sealed segment without one only makes opening slower.
     pub footer: bool,
-    /// No label in the segment has a higher kind.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(super) max_label_kind: u8,
 }
 
 /// The result of a verification.
@@ -89,17 +86,6 @@ impl VerifyReport {
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.problems.is_empty()
-    }
-
-    /// An upper bound on the kinds of the log's labels. It tells a tool which layers cannot have
-    /// written the log, without another pass.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn max_label_kind(&self) -> u8 {
-        if !self.is_ok() {
-            return u8::MAX;
-        }
-        self.segments.iter().map(|segment| segment.max_label_kind).max().unwrap_or(0)
     }
 
     pub(super) fn empty() -> Self {

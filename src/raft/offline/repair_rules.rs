@@ -109,13 +109,13 @@ impl Protocol for RaftRules {
         Some(files_beside_the_log())
     }
 
-    fn verify(&self, disk: &Arc<dyn Disk>, options: &Options) -> Result<Vec<GroupProblem>> {
+    fn verify(&self, log: &LogView, options: &Options) -> Result<Vec<GroupProblem>> {
         let problem = |error: Error| match error {
             Error::Log(LogError::Corruption(c)) => Ok(GroupProblem::Corrupt(c)),
             Error::Log(other) => Err(other.into()),
             other => Ok(GroupProblem::Refused(other.to_string())),
         };
-        match problems_of_groups(disk, &RaftOptions::new().wal(options.clone())) {
+        match problems_of_groups(log, &RaftOptions::new().wal(options.clone())) {
             Ok(problems) => problems.into_iter().map(problem).collect(),
             Err(error) => problem(error).map(|problem| vec![problem]),
         }

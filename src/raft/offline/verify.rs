@@ -18,8 +18,7 @@ use super::view::RaftView;
 use crate::error::{CorruptionReason, Error as LogError};
 use crate::groups::Position;
 use crate::groups::inspect::{GroupView, ReadableGroups};
-use crate::groups::raft_interface::{Problem, Verified, field_positions, verify_groups};
-use crate::inspect::verify_on_with;
+use crate::groups::raft_interface::{Problem, Verified, field_positions, verify_groups, verify_wal};
 use crate::io::Disk;
 use crate::raft::error::{Error, Result};
 use crate::raft::store::codec::state_fields::SNAPSHOT;
@@ -102,16 +101,17 @@ pub fn verify_from(
     progress: impl FnMut(VerifyProgress),
 ) -> Result<RaftVerifyReport> {
     let below = options.below()?;
-    let mut log = verify_on_with(disk, progress)?;
-    let Verified { seen, problems } = verify_groups(opened, disk, &below, |view| look(disk, view))?;
+    let (mut log, view) = verify_wal(opened, disk, &below, progress)?;
+    let Verified { seen, problems } = verify_groups(view.as_ref(), disk, &below, |view| look(disk, view))?;
     log.foreign.extend(foreign(disk)?);
     let Seen { groups, snapshots, missing } = seen;
     Ok(RaftVerifyReport { log, groups, snapshots, problems, unchecked: missing.into_iter().collect() })
 }
 
 /// The problems that [`verify_on`] finds beyond those of the WAL, which is not verified.
-pub(super) fn problems_of_groups(disk: &Arc<dyn Disk>, options: &RaftOptions) -> Result<Vec<Error>> {
-    Ok(verify_groups(None, disk, &options.below()?, |view| look(disk, view))?.problems)
+pub(super) fn problems_of_groups(log: &LogView, options: &RaftOptions) -> Result<Vec<Error>> {
+    let disk = log.disk();
+    Ok(verify_groups(Some(log), disk, &options.below()?, |view| look(disk, view))?.problems)
 }
 
 /// The findings of one read pass, apart from its problems.

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::intact_segments::IntactSegments;
 use super::listing::{Candidate, Listing};
 use super::segment_catalog::check_ready;
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness, WitnessSource};
@@ -88,7 +89,7 @@ pub(crate) struct Unchained {
 
 impl Unchained {
     /// Examines the files. Changes nothing.
-    pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Unchained> {
+    pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock, intact: &IntactSegments) -> Result<Unchained> {
         let Listing { candidates, contradictions, foreign, superseded, highest_id, .. } =
             Listing::read(disk, sb, Access::Read)?;
         let recorded = sb.newest.max(sb.ready.map(|(id, _)| id)).unwrap_or_default();
@@ -113,7 +114,7 @@ impl Unchained {
         let referenced = referenced_segments(sb, &candidates);
         unchained.add_missing(disk, &referenced, &candidates);
         for (id, candidate) in candidates {
-            unchained.sort(disk, candidate, referenced.get(&id))?;
+            unchained.sort(disk, candidate, referenced.get(&id), sb, intact)?;
         }
         Ok(unchained)
     }
@@ -155,6 +156,8 @@ impl Unchained {
         disk: &Arc<dyn Disk>,
         candidate: Candidate,
         referenced: Option<&ReferencedSegment>,
+        sb: &Superblock,
+        intact: &IntactSegments,
     ) -> Result<()> {
         let path = disk.path_of(&candidate.name);
         let first_lsn = candidate.first_lsn;
@@ -191,7 +194,10 @@ impl Unchained {
         }
         let end = match ended.filter(|p| (first_lsn..=segment.limit()).contains(&p.end)) {
             Some(p) => p.end,
-            None => last_block_end(&segment)?,
+            None => match header.and_then(|it| intact.newest(&segment, it.previous_digest(), sb.durable)) {
+                Some(scan) => scan.end,
+                None => last_block_end(&segment)?,
+            },
         };
         self.segments.push(UnchainedSegment { segment, header, ended, end });
         Ok(())

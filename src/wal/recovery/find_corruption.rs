@@ -16,15 +16,13 @@ use crate::wal::segment::{
 };
 
 use super::scan::scan;
-use super::tail::streams;
+use super::tail::{Counts, streams};
 
 /// The result of checking a whole segment: counts of the intact data, and all corruption.
 #[derive(Debug, Default)]
 pub(crate) struct Walk {
-    /// Blocks that are fully intact.
-    pub(crate) blocks: u64,
-    /// Intact records, including those in corrupt blocks.
-    pub(crate) records: u64,
+    /// The blocks that are fully intact, and the intact records, including those in corrupt blocks.
+    pub(crate) counts: Counts,
     /// All corruption, in ascending order.
     pub(crate) damage: Vec<Corruption>,
 }
@@ -62,7 +60,7 @@ pub(crate) fn walk(
             walker.add(segment.damage(at, next, CorruptionReason::BlockChain));
         }
         walker.block(bytes, &header, next)?;
-        walker.found.blocks += u64::from(walker.found.damage.len() == damaged);
+        walker.found.counts.blocks += u64::from(walker.found.damage.len() == damaged);
         at = next;
         previous = Some(digest);
     }
@@ -107,7 +105,7 @@ impl Walker<'_> {
                 Some(damage) => {
                     self.record(start.plus(at as u64), record, start.plus(damage.at), damage.reason)
                 }
-                None => self.found.records += 1,
+                None => self.found.counts.records += 1,
             }
             true
         });
@@ -125,7 +123,7 @@ impl Walker<'_> {
         for piece in pieces {
             let stored = stored_in(bytes, piece).ok();
             match stored.and_then(|stored| piece.decompress(stored, &self.segment.identity)) {
-                Some(records) => self.found.records += count_records(&records),
+                Some(records) => self.found.counts.records += count_records(&records),
                 None => {
                     let mut damage = self.segment.damage(piece.lsn, piece.end(), CorruptionReason::Payload);
                     damage.offset = self.segment.offset(header.lsn) + piece.at as u64;

@@ -14,7 +14,7 @@
 use std::sync::Arc;
 
 use super::broken_chain::{LooseFile, Unchained, UnchainedSegment};
-use super::covered::scan_uncovered;
+use super::intact_segments::IntactSegments;
 use super::scan::{BlockBoundary, Scan, scan};
 use super::segment_catalog::{ChainSegment, check_neighbours};
 use crate::error::Result;
@@ -69,8 +69,8 @@ pub(crate) struct Prefix {
 
 impl Prefix {
     /// Reads and verifies everything that is intact.
-    pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Self> {
-        let files = Unchained::read(disk, sb)?;
+    pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock, intact: &IntactSegments) -> Result<Self> {
+        let files = Unchained::read(disk, sb, intact)?;
         let chain = files.chain();
         let mut chain = chain.iter().copied();
         let mut kept: Vec<KeptSegment> = Vec::new();
@@ -78,7 +78,10 @@ impl Prefix {
         while let Some(member) = next.take() {
             let successor = chain.next().and_then(as_member).filter(|later| continues(&member, later));
             let named = successor.as_ref().and_then(|later| later.header.predecessor);
-            let found = scan_uncovered(&member, named.as_ref(), Cores::ONE, sb.covered())?;
+            let found = match &named {
+                Some(end) => intact.scan_sealed(&member, end, sb.covered())?,
+                None => intact.scan_newest(&member, Cores::ONE, sb.covered(), sb.durable)?,
+            };
             let mut state = FooterState::Missing;
             if named.is_some_and(|named| found.end == named.end && found.digest == named.digest) {
                 state = footer_state(&member, &found)?;

@@ -53,6 +53,7 @@ mod find_corruption;
 mod flipped_bit;
 mod history;
 mod intact_prefix;
+mod intact_segments;
 mod legacy_marks;
 mod listing;
 mod lost_data;
@@ -70,6 +71,7 @@ mod tail_verdict;
 mod verify_ahead;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -94,6 +96,7 @@ pub(crate) use file_classification::{LOCK, is_foreign, is_log_name, is_temporary
 pub(crate) use find_corruption::{proven_by, walk};
 pub(crate) use history::{History, REWOUND};
 pub(crate) use intact_prefix::{FooterState, KeptSegment, Prefix};
+pub(crate) use intact_segments::IntactSegments;
 pub(crate) use legacy_marks::{RESTORED, is_drop_mark};
 pub(crate) use listing::{identity, predecessors_since};
 pub use lost_data::LostData;
@@ -376,12 +379,12 @@ pub(crate) fn open(
         cores: Cores::available(options.threads),
         newest_only: false,
         is_replaceable: layer.and_then(Summarizer::replaceable),
+        intact: &IntactSegments::default(),
     };
     let catalog = Catalog::read(disk, &sb, Access::ReadWrite)?;
     let tail_scan = scan_tail(&catalog, &sb, scan_options)?;
     let is_lost = options.detach_standby && !evacuated.was_found;
-    let lost = sb.other.filter(|other| is_lost && other.is_standby && !other.is_unused);
-    let lost_standby = lost.map(|other| other.path.path().to_owned());
+    let lost_standby = if is_lost { used_standby(&sb) } else { None };
     let mut report = Recovery { created, lost_standby, ..Recovery::default() };
     // Stay at or above the oldest retained id: the next open treats lower ids as released.
     let next_id = catalog.highest_id.next().max(sb.oldest);
@@ -422,6 +425,12 @@ pub(crate) fn open(
     opened.map_newest_segments(options.read_mode());
     opened.report.leftovers = opened.leftovers.all();
     Ok(opened)
+}
+
+/// The standby directory, if the superblock records one that may hold records.
+fn used_standby(sb: &Superblock) -> Option<PathBuf> {
+    let standby = sb.other.filter(|other| other.is_standby && !other.is_unused)?;
+    Some(standby.path.path().to_owned())
 }
 
 /// Updates the superblock, freeing the reserve (the file that holds spare disk space) if the disk

@@ -25,6 +25,7 @@ use std::sync::Arc;
 
 use super::broken_chain::{Unchained, UnchainedSegment};
 use super::find_corruption::proven_by;
+use super::intact_segments::IntactSegments;
 use super::listing::identity;
 use super::segment_catalog::Catalog;
 use crate::error::{Error, RepairProblem, Result};
@@ -76,7 +77,7 @@ pub(crate) fn rebuild(
     let no_segment = || Error::Repair { path: disk.path_of(""), problem: RepairProblem::NoSegment };
     let mut superblock =
         Superblock { owner, ..Superblock::of_new_log(identity(disk)?.ok_or_else(no_segment)?) };
-    let files = Unchained::read(disk, &superblock)?;
+    let files = Unchained::read(disk, &superblock, &IntactSegments::default())?;
     let mut chain = files.chain();
     let first = chain.first().ok_or_else(no_segment)?;
     let checkpoint = copied_checkpoint(&**disk, superblock.uuid);

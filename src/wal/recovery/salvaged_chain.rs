@@ -14,6 +14,7 @@ use std::sync::Arc;
 use super::broken_chain::{Unchained, UnchainedSegment};
 use super::find_corruption::{proven_by, walk};
 use super::flipped_bit::has_flipped_bit;
+use super::intact_segments::IntactSegments;
 use crate::error::Result;
 use crate::format::superblock::Superblock;
 use crate::io::Disk;
@@ -64,11 +65,15 @@ pub(crate) struct SalvagedChain {
 }
 
 impl SalvagedChain {
-    pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<SalvagedChain> {
-        let files = Unchained::read(disk, sb)?;
+    pub(crate) fn read(
+        disk: &Arc<dyn Disk>,
+        sb: &Superblock,
+        intact: &IntactSegments,
+    ) -> Result<SalvagedChain> {
+        let files = Unchained::read(disk, sb, intact)?;
         let mut found: Vec<UnchainedSegment> = files.chain().into_iter().cloned().collect();
         let lacks_blocks = match found.last_mut() {
-            Some(newest) => settle_end(newest, sb)?,
+            Some(newest) => settle_end(newest, sb, intact)?,
             None => sb.durable > Lsn::ZERO,
         };
         let ends_in_gap = lacks_blocks || lacks_newest_files(&files, &found, sb)?;
@@ -118,7 +123,7 @@ fn lacks_newest_files(files: &Unchained, chain: &[UnchainedSegment], sb: &Superb
 
 /// Ends the newest segment before its torn tail, as an open would. Returns whether any evidence
 /// proves later records durable.
-fn settle_end(newest: &mut UnchainedSegment, sb: &Superblock) -> Result<bool> {
+fn settle_end(newest: &mut UnchainedSegment, sb: &Superblock, intact: &IntactSegments) -> Result<bool> {
     let segment = Arc::clone(&newest.segment);
     // A footer is written only after the successor has a durable block, and only a file that is
     // getting its footer is shorter than its capacity.
@@ -127,8 +132,14 @@ fn settle_end(newest: &mut UnchainedSegment, sb: &Superblock) -> Result<bool> {
     }
     let is_short = segment.file_bytes() < segment.offset(segment.limit());
     let first_block = (sb.newest == Some(segment.id())).then(|| segment.first_lsn().plus(1));
-    let proven = proven_by(&segment, newest.previous())?.max(sb.durable).max(first_block.unwrap_or_default());
-    let damage = walk(&segment, newest.previous(), newest.end, None)?.damage;
+    let mut proven = sb.durable.max(first_block.unwrap_or_default());
+    let mut damage = Vec::new();
+    // An intact segment has no evidence beyond its own end.
+    let scan = newest.previous().and_then(|previous| intact.newest(&segment, previous, proven));
+    if scan.is_none_or(|scan| scan.end != newest.end) {
+        proven = proven.max(proven_by(&segment, newest.previous())?);
+        damage = walk(&segment, newest.previous(), newest.end, None)?.damage;
+    }
     if let Some(torn) = damage.iter().map(|damage| damage.lsns.start).find(|lsn| *lsn >= proven) {
         // The blocks from `proven` on are intact up to the torn one.
         newest.end = end_of_blocks(&segment, proven.max(segment.first_lsn()), torn);

@@ -13,7 +13,8 @@ use crate::io::File as _;
 use crate::lsn::Lsn;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{
-    BlockCorruption, Landmark, Segment, Window, capacity_after, check_block, records_end, search_range,
+    BlockCorruption, LabelKinds, Landmark, Segment, Window, capacity_after, check_block, records_end,
+    search_range,
 };
 
 /// The reason why a scan stopped.
@@ -42,7 +43,7 @@ impl ChainSegment {
 }
 
 /// The result of a scan.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Scan {
     /// The LSN after the last valid block: X in the verdict table of `tail_verdict`.
     pub(crate) end: Lsn,
@@ -54,12 +55,12 @@ pub(crate) struct Scan {
     pub(crate) digest: u32,
     pub(crate) blocks: u64,
     pub(crate) records: u64,
-    /// No label in the valid blocks has a higher kind.
-    pub(crate) max_label_kind: u8,
+    /// The kinds of the labels in the valid blocks.
+    pub(crate) label_kinds: LabelKinds,
     /// The strongest durability evidence in this segment: the highest LSN that it proves durable.
     pub(crate) witness: Option<Witness>,
-    /// The last block is a marker block: an empty block that only proves its predecessor durable.
-    pub(crate) ends_with_marker: bool,
+    /// The header of the last valid block.
+    pub(crate) last_header: Option<BlockHeader>,
     /// The starts of the blocks that no later block proves durable.
     pub(crate) unproven: VecDeque<BlockBoundary>,
     /// The blocks that count as valid despite corruption.
@@ -97,9 +98,9 @@ pub(super) fn scan_from(
         digest: start.digest,
         blocks: 0,
         records: 0,
-        max_label_kind: 0,
+        label_kinds: LabelKinds::NONE,
         witness: None,
-        ends_with_marker: false,
+        last_header: None,
         unproven: VecDeque::new(),
         corrupt: Vec::new(),
         last_block: None,
@@ -107,14 +108,14 @@ pub(super) fn scan_from(
     };
     while scan.end < end.unwrap_or(segment.limit()) {
         let next = match ahead.take(scan.end, scan.digest)? {
-            Some(VerifiedBlock { header, digest, max_label_kind }) => {
-                Ok(ValidBlock { header, digest, max_label_kind, corrupt: None })
+            Some(VerifiedBlock { header, digest, label_kinds }) => {
+                Ok(ValidBlock { header, digest, label_kinds, corrupt: None })
             }
             None => next_block(&mut window, segment, scan.end, scan.digest, replaceable).map_err(io)?,
         };
         match next {
-            Ok(ValidBlock { header, digest, max_label_kind, corrupt }) => {
-                scan.max_label_kind = scan.max_label_kind.max(max_label_kind);
+            Ok(ValidBlock { header, digest, label_kinds, corrupt }) => {
+                scan.label_kinds.extend(label_kinds);
                 scan.corrupt.extend(corrupt);
                 segment.note_seen(&header);
                 scan.accept(&header, digest, segment.generation.block_align);
@@ -148,6 +149,20 @@ pub(super) fn scan_from(
 }
 
 impl Scan {
+    /// Whether the last block is a marker block: an empty block that only proves its predecessor
+    /// durable.
+    pub(super) fn ends_with_marker(&self) -> bool {
+        self.last_header.is_some_and(|header| header.kind == BlockKind::Marker)
+    }
+
+    /// The LSN up to which the records were verified. A partial block may have grown since.
+    pub(super) fn records_end(&self) -> Lsn {
+        match self.last_header {
+            Some(header) if header.kind == BlockKind::Partial => header.records_end(),
+            _ => self.end,
+        }
+    }
+
     /// Marks the tail as torn, with data written up to `written`.
     fn tear(&mut self, written: Lsn, reason: CorruptionReason) {
         self.stop = Stop::Torn(BlockCorruption { at: 0, reason });
@@ -163,7 +178,7 @@ impl Scan {
         self.digest = digest;
         self.blocks += 1;
         self.records += u64::from(header.records);
-        self.ends_with_marker = header.kind == BlockKind::Marker;
+        self.last_header = Some(*header);
     }
 
     /// Records the durability evidence in a valid block header.
@@ -179,7 +194,7 @@ impl Scan {
 struct ValidBlock {
     header: BlockHeader,
     digest: u32,
-    max_label_kind: u8,
+    label_kinds: LabelKinds,
     corrupt: Option<CorruptBlock>,
 }
 
@@ -217,7 +232,7 @@ fn next_block(
     if read < header.padded_len(segment.generation.block_align) {
         return torn(read, CorruptionReason::ShortFile);
     }
-    Ok(Ok(ValidBlock { header, digest, max_label_kind: checked.unwrap_or(u8::MAX), corrupt }))
+    Ok(Ok(ValidBlock { header, digest, label_kinds: checked.unwrap_or(LabelKinds::ANY), corrupt }))
 }
 
 /// Searches the file after the point where the scan stopped: for blocks and a footer that prove an

@@ -4,8 +4,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::covered::scan_uncovered;
 use super::flipped_bit::has_flipped_bit;
+use super::intact_segments::IntactSegments;
 use super::replaceable::{CorruptBlock, IsReplaceable, Replaceable};
 use super::scan::{BlockBoundary, Scan, Stop, scan_from};
 use super::segment_catalog::{Catalog, ChainSegment};
@@ -42,26 +42,19 @@ pub(crate) struct TailScan {
 }
 
 /// The numbers of intact blocks and records in a segment.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) blocks: u64,
     pub(crate) records: u64,
-    /// No label has a higher kind.
-    pub(crate) max_label_kind: u8,
 }
 
 impl Counts {
-    /// The counts of a segment in which corruption may hide any record.
-    pub(crate) fn despite_corruption(blocks: u64, records: u64) -> Counts {
-        Counts { blocks, records, max_label_kind: u8::MAX }
-    }
-
     /// `None` if the scan has skipped corruption that the checkpoint covers.
     fn of(scan: &Scan) -> Option<Counts> {
         if scan.is_partial {
             return None;
         }
-        Some(Counts { blocks: scan.blocks, records: scan.records, max_label_kind: scan.max_label_kind })
+        Some(Counts { blocks: scan.blocks, records: scan.records })
     }
 }
 
@@ -185,16 +178,17 @@ impl TailScan {
 
 /// The options of a tail scan.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ScanOptions {
+pub(crate) struct ScanOptions<'a> {
     pub(crate) policy: TailPolicy,
     pub(crate) read_mode: ReadMode,
     pub(crate) cores: Cores,
     /// The caller has already read the sealed segments and loaded their footers.
     pub(crate) newest_only: bool,
     pub(crate) is_replaceable: Option<IsReplaceable>,
+    pub(crate) intact: &'a IntactSegments,
 }
 
-impl ScanOptions {
+impl ScanOptions<'_> {
     fn replaceable_below(self, durable: Lsn) -> Option<Replaceable> {
         self.is_replaceable.map(|is_replaceable| Replaceable { is_replaceable, durable })
     }
@@ -202,7 +196,11 @@ impl ScanOptions {
 
 /// Reads the footer of each sealed segment, or scans it, and decides where the newest segment ends.
 /// Changes nothing on disk.
-pub(crate) fn scan_tail(catalog: &Catalog, sb: &Superblock, scan_options: ScanOptions) -> Result<TailScan> {
+pub(crate) fn scan_tail(
+    catalog: &Catalog,
+    sb: &Superblock,
+    scan_options: ScanOptions<'_>,
+) -> Result<TailScan> {
     let mut tail_scan = TailScan::nothing();
     let mut members = &catalog.members[..];
     if members.is_empty() {
@@ -234,10 +232,12 @@ fn check_newest_segment(
     newest: &ChainSegment,
     before: Option<&ChainSegment>,
     sb: &Superblock,
-    scan_options: ScanOptions,
+    scan_options: ScanOptions<'_>,
     tail_scan: &mut TailScan,
 ) -> Result<bool> {
-    let mut scan = scan_uncovered(newest, None, scan_options.cores, sb.covered())?;
+    let of_other_files = catalog.strays.iter().map(|stray| stray.witness).chain(tail_scan.dropped_evidence);
+    let proven = of_other_files.map(|witness| witness.durable).fold(sb.durable, Lsn::max);
+    let mut scan = scan_options.intact.scan_newest(newest, scan_options.cores, sb.covered(), proven)?;
     let witness = best_witness(newest, before, &scan, sb).better(tail_scan.dropped_evidence);
     // The evidence that a block was durable comes after it, so accepting its corruption takes a
     // second scan.
@@ -365,7 +365,7 @@ fn header_is_proven(newest: &ChainSegment, before: Option<&ChainSegment>, durabl
 /// proven durable, it is dropped instead of rewritten, because it holds no data.
 fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> BlockBoundary {
     match scan.unproven.back() {
-        Some(marker) if scan.ends_with_marker && marker.lsn >= proven => *marker,
+        Some(marker) if scan.ends_with_marker() && marker.lsn >= proven => *marker,
         _ => BlockBoundary { lsn: scan.end, digest: scan.digest },
     }
 }
@@ -374,7 +374,7 @@ fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> BlockBoundary {
 fn read_sealed(
     catalog: &Catalog,
     sb: &Superblock,
-    scan_options: ScanOptions,
+    scan_options: ScanOptions<'_>,
     tail_scan: &mut TailScan,
 ) -> Result<()> {
     let mut without = Vec::new();
@@ -395,7 +395,8 @@ fn read_sealed(
         }
     }
     let scan_one = |(member, end): &(&ChainSegment, Predecessor)| {
-        scan_sealed_accepting(member, end, sb.covered(), scan_options.replaceable_below(end.end))
+        let replaceable = scan_options.replaceable_below(end.end);
+        scan_sealed_accepting(member, end, sb.covered(), replaceable, scan_options.intact)
     };
     for scan in scan_options.cores.map(&without, scan_one)? {
         tail_scan.scanned += 1;
@@ -408,8 +409,13 @@ fn read_sealed(
 
 /// Scans a sealed segment. All of it must be valid, up to the end and digest that its successor
 /// records, except for the bytes below `covered`. Returns `None` if any of those are corrupt.
-pub(crate) fn scan_sealed(member: &ChainSegment, end: &Predecessor, covered: Lsn) -> Result<Option<Counts>> {
-    scan_sealed_accepting(member, end, covered, None).map(|scan| Counts::of(&scan))
+pub(crate) fn scan_sealed(
+    member: &ChainSegment,
+    end: &Predecessor,
+    covered: Lsn,
+    intact: &IntactSegments,
+) -> Result<Option<Counts>> {
+    scan_sealed_accepting(member, end, covered, None, intact).map(|scan| Counts::of(&scan))
 }
 
 fn scan_sealed_accepting(
@@ -417,11 +423,12 @@ fn scan_sealed_accepting(
     end: &Predecessor,
     covered: Lsn,
     replaceable: Option<Replaceable>,
+    intact: &IntactSegments,
 ) -> Result<Scan> {
     let segment = &member.segment;
     let scan = match replaceable {
         Some(_) => scan_from(segment, member.start(), Some(end.end), Cores::ONE, replaceable)?,
-        None => scan_uncovered(member, Some(end), Cores::ONE, covered)?,
+        None => intact.scan_sealed(member, end, covered)?,
     };
     let (found, reason) = match scan.stop {
         _ if scan.end == end.end && scan.digest == end.digest => return Ok(scan),

@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::format::block::{BlockHeader, BlockKind};
 use crate::lsn::Lsn;
 use crate::wal::parallel::Cores;
-use crate::wal::segment::{Segment, Window, check_block};
+use crate::wal::segment::{LabelKinds, Segment, Window, check_block};
 
 /// The fewest bytes that one core verifies at a time. A scan verifies this much itself, so that a
 /// short one starts no threads.
@@ -34,7 +34,7 @@ const STRETCHES_PER_CORE: u64 = 4;
 pub(super) struct VerifiedBlock {
     pub(super) header: BlockHeader,
     pub(super) digest: u32,
-    pub(super) max_label_kind: u8,
+    pub(super) label_kinds: LabelKinds,
 }
 
 pub(super) struct VerifyAhead<'a> {
@@ -105,10 +105,10 @@ impl<'a> VerifyAhead<'a> {
                     if !is_complete {
                         break;
                     }
-                    let Ok(max_label_kind) = check_block(bytes, &header, &self.segment.identity) else {
+                    let Ok(label_kinds) = check_block(bytes, &header, &self.segment.identity) else {
                         break;
                     };
-                    blocks.push(VerifiedBlock { header, digest, max_label_kind });
+                    blocks.push(VerifiedBlock { header, digest, label_kinds });
                     at = at.plus(len);
                 }
                 // The stretch begins inside a block.

@@ -96,8 +96,9 @@ pub(crate) use shrunk_file::ShrunkFile;
 pub(crate) use source::SegmentSource;
 pub(crate) use superblock::{FoundSuperblock, SuperblockFile, UNFINISHED, segments_from};
 pub(crate) use verify_blocks::{
-    BlockCorruption, Landmark, Window, capacity_after, check_block, compressed_pieces, decompress_block,
-    examine_block, find_streams, move_block, records_end, search_from, search_range, stored_in,
+    BlockCorruption, LabelKinds, Landmark, Window, capacity_after, check_block, compressed_pieces,
+    decompress_block, examine_block, find_streams, move_block, records_end, search_from, search_range,
+    stored_in,
 };
 
 /// The end of the log after the last flushed block.

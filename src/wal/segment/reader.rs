@@ -7,6 +7,7 @@ use super::block_lookup::Located;
 use super::{Record, RecordHead, ReserveDemand, Salvage, Segment, StoredRecord, Summary};
 use crate::error::Result;
 use crate::format::block::BLOCK_HEADER;
+use crate::format::segment::Generation;
 use crate::lsn::{Label, Lsn, SegmentId, StreamRange};
 use crate::util::yielding::yielding;
 use crate::wal::codec::Decoder;
@@ -94,6 +95,11 @@ impl SegmentReader {
     /// Closes the files of this segment's log or view, until they are read again.
     pub(crate) fn close_files(&self) {
         self.segment.file.close_all_of_cache();
+    }
+
+    /// Whether a scan of this generation up to `end` has seen all records of this reader.
+    pub(crate) fn is_scanned_by(&self, generation: &Generation, end: Lsn) -> bool {
+        self.segment.generation == *generation && self.limit <= end
     }
 
     /// The segment's id.

@@ -151,13 +151,30 @@ pub(crate) struct BlockCorruption {
     pub(crate) reason: CorruptionReason,
 }
 
+/// The bounds of the kinds in some records' labels. A record without a label counts as kind 0.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LabelKinds {
+    pub(crate) lowest: u8,
+    pub(crate) highest: u8,
+}
+
+impl LabelKinds {
+    pub(crate) const NONE: LabelKinds = LabelKinds { lowest: u8::MAX, highest: 0 };
+    pub(crate) const ANY: LabelKinds = LabelKinds { lowest: 0, highest: u8::MAX };
+
+    pub(crate) fn extend(&mut self, other: LabelKinds) {
+        self.lowest = self.lowest.min(other.lowest);
+        self.highest = self.highest.max(other.highest);
+    }
+}
+
 /// Verifies a whole block: the header and payload of every record, and all padding that must be
-/// zero. Returns the highest kind among the records' labels, or 0.
+/// zero. Returns the kinds of the records' labels.
 pub(crate) fn check_block(
     bytes: &[u8],
     header: &BlockHeader,
     identity: &Identity,
-) -> std::result::Result<u8, BlockCorruption> {
+) -> std::result::Result<LabelKinds, BlockCorruption> {
     if bytes.len() < BLOCK_HEADER + header.body_len as usize {
         return Err(BlockCorruption { at: bytes.len() as u64, reason: CorruptionReason::ShortFile });
     }
@@ -170,16 +187,15 @@ pub(crate) fn check_block(
         bytes
     };
     let mut first = None;
-    let mut max_label_kind = 0;
+    let mut kinds = LabelKinds::NONE;
     let behind = examine_block(bytes, header, identity, |_, record, damage| {
-        if let Some(label) = record.label {
-            max_label_kind = max_label_kind.max(label.kind);
-        }
+        let kind = record.label.map_or(0, |label| label.kind);
+        kinds.extend(LabelKinds { lowest: kind, highest: kind });
         first = damage;
         first.is_none()
     });
     first.map_or(behind, Err)?;
-    Ok(max_label_kind)
+    Ok(kinds)
 }
 
 /// The independently compressed pieces of a block, if the block is compressed.

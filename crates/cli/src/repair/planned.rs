@@ -50,10 +50,7 @@ fn rules(kind: Kind, log: &LogView) -> Result<Option<Rules>, Failure> {
 
 /// The log's layer. If the log has no record left that shows it, the first source does.
 fn kind(dir: &Path, log: &LogView, diagnosis: &Diagnosis) -> Result<Kind, Failure> {
-    let kind = match space_usage::may_be_of_groups(diagnosis.max_label_kind()) {
-        true => space_usage::kind(dir, log),
-        false => space_usage::likely_kind(dir, log),
-    };
+    let kind = space_usage::kind(dir, log);
     let has_records = || log.segments().iter().any(|segment| segment.salvage().any(|head| head.is_ok()));
     Ok(match diagnosis.request().sources.first() {
         Some(source) if kind == Kind::Records && !has_records() => {
@@ -75,13 +72,13 @@ fn with_codec_advice(e: seawall::groups::Error) -> Failure {
 }
 
 /// Whether an open would accept the log, given whether it would refuse one of its groups.
-fn opens(disk: &Arc<dyn Disk>, kind: Kind, is_refused: bool) -> bool {
+fn opens(diagnosis: &Diagnosis, kind: Kind, is_refused: bool) -> bool {
     // Only a log with groups opens with a corrupt payload in a segment without a footer.
     let is_accepted = |damage: &Corruption| {
         kind != Kind::Records
             && matches!(damage.reason, CorruptionReason::Payload | CorruptionReason::Padding)
     };
-    !is_refused && LogView::open_damaged_on(disk).is_ok_and(|log| log.damage().is_none_or(is_accepted))
+    !is_refused && diagnosis.view_as_found().is_ok_and(|log| log.damage().is_none_or(is_accepted))
 }
 
 impl Planned {
@@ -124,7 +121,7 @@ impl Planned {
         let kind = kind(dir, &log, &diagnosis)?;
         let is_cut = diagnosis.request().only == Some(Only::Cut);
         for source in &diagnosis.request().sources {
-            if LogView::open_damaged_on(source)?.uuid() != log.uuid() && kind == Kind::Records {
+            if kind == Kind::Records && LogView::open_damaged_on(source)?.uuid() != log.uuid() {
                 return Err(Failure::Undone(format!(
                     "{} holds no groups, so only its own backup can supply its records, and {} is another log",
                     dir.display(),
@@ -154,7 +151,7 @@ impl Planned {
             opened_before: match cut.filter(|_| is_cut) {
                 Some(cut) => cut.opens_as_it_is() && !plan.diagnosis().is_superblock_lost(),
                 None if plan.diagnosis().problems().is_empty() => !is_refused,
-                None => opens(&open(dir)?, kind, is_refused),
+                None => opens(plan.diagnosis(), kind, is_refused),
             },
             plan,
         })

@@ -51,15 +51,14 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let old = LegacyDisk::open(&args.old)?;
     let disk: Arc<dyn Disk> = old.clone();
-    LogView::open_damaged_on(&disk)?;
+    let log = decoding(LogView::open_damaged_on(&disk)?);
     if !old.is_old() {
         let why = "this log needs no upgrade: its format version is supported as it is";
         return Err(Failure::Undone(format!("{}: {why}", args.old.display())));
     }
     let into = args.new.as_deref().filter(|_| !args.dry_run);
     let new = into.map(|into| Migration::begin(into, &args.old, ".upgrading", args.again)).transpose()?;
-    check_intact(&disk)?;
-    let log = decoding(LogView::open_on(&disk)?);
+    check_intact(&log, &args.old)?;
     let groups = Groups::of(&log, &disk)?;
     if groups.is_none() && crate::keys::are_given() {
         let why =
@@ -92,16 +91,16 @@ fn rewrite_groups(at: &Path, node: Option<u64>, groups: &Groups<'_>, plan: &Plan
 }
 
 /// Rejects a corrupt log, because after the conversion its corruption would look like absent data.
-fn check_intact(old: &Arc<dyn Disk>) -> Result<(), Failure> {
+fn check_intact(old: &LogView, dir: &Path) -> Result<(), Failure> {
     let bar = style::byte_bar("verifying the old log");
-    let report = seawall::inspect::verify_on_with(old, |at| {
+    let report = old.verify(|at| {
         bar.set_length(at.total);
         bar.set_position(at.done);
     });
     bar.finish_and_clear();
     let report = report?;
     if report.is_ok() {
-        return Ok(());
+        return old.damage().map_or(Ok(()), |damage| Err(seawall::Error::from(damage.clone()).into()));
     }
     let place = |c: &seawall::error::Corruption| {
         format!("\n  {} at offset {}: {}", c.file.display(), c.offset, c.reason)
@@ -110,6 +109,6 @@ fn check_intact(old: &Arc<dyn Disk>) -> Result<(), Failure> {
     Err(Failure::Damaged(format!(
         "{}: the log is corrupt, so it is not converted:{list}\nReplace this Raft member, restore any other log from a backup, or repair it with the version \
          that wrote it",
-        old.path().display()
+        dir.display()
     )))
 }

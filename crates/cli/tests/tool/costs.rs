@@ -77,13 +77,13 @@ fn one_segment_of_a_stream(dir: &Path, options: Options) -> u64 {
 fn commands_open_one_view_and_replay_its_groups_once() {
     let dir = tempfile::tempdir().unwrap();
     let bytes = one_segment_of_a_stream(dir.path(), Options::new());
-    // The view, the checksums, the replay and the space usage take a pass each.
+    // The view with its checksums, the replay and the space usage take a pass each.
     let limits = [
         ("dump --stream orders --index 7", 5.7),
-        ("verify", 4.1),
-        ("inspect", 5.1),
-        ("groups", 5.1),
-        ("map", 5.1),
+        ("verify", 2.9),
+        ("inspect", 3.9),
+        ("groups", 3.9),
+        ("map", 3.9),
         ("purge", 5.5),
     ];
     check_passes(dir.path(), bytes, &[], &limits);
@@ -99,8 +99,30 @@ fn commands_check_the_keys_of_a_view_once() {
     let keys = dir.path().join("keys");
     seawall::encryption::KeyFile::new(&keys).create_with(&key(1)).unwrap();
     let bytes = one_segment_of_a_stream(&log, Options::new().encryption(with_keys(&[1])));
-    let limits = [("verify", 6.2), ("groups", 7.2)];
+    let limits = [("verify", 4.9), ("groups", 5.9)];
     check_passes(&log, bytes, &["--key-file", keys.to_str().unwrap()], &limits);
+}
+
+#[test]
+#[cfg(feature = "raft-protobuf")]
+fn an_upgrade_reads_no_more_for_many_groups_than_for_one() {
+    use seawall_test_support::legacy_format::{self, CREATED, ENTRY, new_group, push};
+
+    let reads_for = |groups: u64| {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options::new().owner(3).compression(seawall::Compression::Never);
+        let wal = options.open(dir.path()).unwrap();
+        let mut batch = wal.batch();
+        (1..=groups).for_each(|id| push(&mut batch, CREATED, id, 0, &new_group()));
+        (0..20_000).for_each(|n| push(&mut batch, ENTRY, n % groups + 1, n / groups + 1, &[7; 200]));
+        wal.commit(batch).unwrap();
+        wal.close().unwrap();
+        drop(wal);
+        legacy_format::convert(dir.path());
+        Reads::of_command(&["upgrade", "--dry-run", dir.path().to_str().unwrap()]).bytes
+    };
+    let (one, many) = (reads_for(1), reads_for(100));
+    assert!(many < one * 5 / 4, "{many} bytes against {one}");
 }
 
 #[test]
