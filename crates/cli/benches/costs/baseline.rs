@@ -6,6 +6,7 @@ use std::hint::black_box;
 use std::io::{BufReader, BufWriter, Read as _, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::sync::mpsc;
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
@@ -33,10 +34,22 @@ pub(crate) enum Step {
     Store(u64),
     /// Creates this many small files durably: write, sync, rename, and a sync of the directory.
     Files(u64),
+    /// Allocates a file of this size, and reads it into the page cache.
+    Prefault(u64),
+    /// Writes this many zeros to a new file, and syncs after each 256 KiB.
+    ZeroFill(u64),
     /// Compresses this many bytes with LZ4, as the archive does.
     Compress(u64),
     /// Inserts this many keys into a `BTreeMap`.
     Index(u64),
+    /// Keeps this many payloads in a `BTreeMap` under keys on the heap, and copies each out twice.
+    KeepValues(u64),
+    /// Lists a directory of a few files this many times.
+    List(u64),
+    /// Encodes or decodes this many entries with MessagePack.
+    Serialize(u64),
+    /// Asks another thread this many times, and waits for each answer.
+    HandOff(u64),
     /// Formats this many lines of a few numbers and a short text.
     Print(u64),
 }
@@ -85,6 +98,8 @@ impl Baseline {
             Step::WriteEach(records) => self.write(records, records, false, encoding, dir),
             Step::Store(bytes) => store(bytes, dir),
             Step::Files(count) => (0..count).for_each(|number| create_file(number, dir)),
+            Step::Prefault(bytes) => prefault(bytes, dir),
+            Step::ZeroFill(bytes) => zero_fill(bytes, dir),
             Step::Compress(bytes) => {
                 (0..bytes)
                     .step_by(PIECE)
@@ -97,6 +112,10 @@ impl Baseline {
                 }
                 black_box(index);
             }
+            Step::KeepValues(keys) => keep_values(keys),
+            Step::List(times) => (0..times).for_each(|_| _ = fs::read_dir(dir).unwrap().count()),
+            Step::Serialize(entries) => serialize(entries),
+            Step::HandOff(times) => hand_off(times),
             Step::Print(lines) => {
                 let mut out = BufWriter::new(File::create("/dev/null").unwrap());
                 for line in 0..lines {
@@ -184,6 +203,49 @@ fn store(bytes: u64, dir: &Path) {
         file.write_all(&buffer).unwrap();
     }
     file.sync_data().unwrap();
+}
+
+/// Encoding costs about as much as decoding, so half of the entries get both.
+fn serialize(entries: u64) {
+    for number in 0..entries / 2 {
+        let entry = ((1, 1, number), String::from_utf8(payload(number).to_vec()).unwrap());
+        let bytes = rmp_serde::to_vec(&entry).unwrap();
+        black_box(rmp_serde::from_slice::<((u64, u64, u64), String)>(&bytes).unwrap());
+    }
+}
+
+fn hand_off(times: u64) {
+    let (ask, questions) = mpsc::channel();
+    let (answer, answers) = mpsc::channel();
+    std::thread::spawn(move || questions.iter().for_each(|()| answer.send(()).unwrap()));
+    for _ in 0..times {
+        ask.send(()).unwrap();
+        answers.recv().unwrap();
+    }
+}
+
+fn keep_values(keys: u64) {
+    let key = |number: u64| scattered(number).to_string();
+    let mut values = BTreeMap::new();
+    (0..keys).for_each(|number| drop(values.insert(key(number), payload(number).to_vec())));
+    (0..keys).for_each(|number| drop(black_box(values[&key(number)].clone())));
+    black_box(values.clone());
+}
+
+fn prefault(bytes: u64, dir: &Path) {
+    let file = File::options().read(true).append(true).create(true).open(dir.join("allocated")).unwrap();
+    fs2::FileExt::allocate(&file, bytes).unwrap();
+    let mut buffer = vec![0; BUFFER];
+    (0..bytes).step_by(BUFFER).for_each(|offset| _ = file.read_at(&mut buffer, offset).unwrap());
+}
+
+fn zero_fill(bytes: u64, dir: &Path) {
+    let mut file = File::create(dir.join("zeros")).unwrap();
+    let zeros = vec![0; BUFFER];
+    for _ in (0..bytes).step_by(BUFFER) {
+        file.write_all(&zeros).unwrap();
+        file.sync_data().unwrap();
+    }
 }
 
 fn create_file(number: u64, dir: &Path) {

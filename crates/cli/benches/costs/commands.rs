@@ -7,30 +7,42 @@ use std::time::Duration;
 use seawall::encryption::KeyFile;
 use seawall_test_support::bench_helpers::argument;
 use seawall_test_support::encryption::key;
+use seawall_test_support::legacy_format::{self, CREATED, ENTRY, new_group, push};
 use seawall_test_support::process::usage::peak_rss_of_children;
 
 use crate::baseline::Step::{self, Commit, Files, Print, Read, Scan, Seek, Store};
-use crate::logs::Encoding;
+use crate::logs::{BATCH, payload};
 use crate::offline::{ARCHIVED, archive, corrupt_copy, end_job, restore_job, verify_job, view_job};
+use crate::reasons::{
+    CHECK_FIRST, DECRYPTION, FOOTERS, HEADERS, KEYS_OF_RECORDS, LIVENESS, LOSS, PREALLOCATION, REWRITE,
+    SEARCH, SECOND_VIEW, SOURCE, UNDER_LOCK, UNDO,
+};
 use crate::report::Outcome;
 use crate::run::{ALL, Case, GROUPED, Run, case};
 use crate::writes::{copy_job, open_job, rewrite_job};
 
-const DUMPS_DEAD_RECORDS: &str = "`dump` also prints overwritten and relocated records, which no index has, \
-    so it reads the headers in each segment that has the group: here, in the whole log";
-
 /// In a command line, `@` stands for the directory that the case passes, and `NEW` for an unused
 /// path.
 pub(crate) const CASES: &[Case] = &[
-    case("seawall verify", ALL, |run| on_log(run, &verify_job(run), "verify @")),
-    case("seawall inspect", ALL, |run| on_log(run, &checked_listing_job(run), "inspect @")),
+    case("seawall verify", ALL, |run| on_log(run, &verify_job(run), "verify @")).needs(&[SEARCH, DECRYPTION]),
+    case("seawall inspect", ALL, |run| on_log(run, &checked_listing_job(run), "inspect @"))
+        .needs(&[SEARCH, DECRYPTION, LIVENESS]),
     case("seawall inspect --group", "groups raft", |run| {
         on_log(run, &verify_job(run), "inspect @ --group 1")
-    }),
-    case("seawall groups", GROUPED, |run| on_log(run, &checked_listing_job(run), "groups @")),
-    case("seawall map", ALL, |run| on_log(run, &verify_job(run), "map @")),
-    case("seawall report", ALL, |run| on_log(run, &verify_job(run), "report @ --html NEW")),
-    case("seawall dump", ALL, |run| on_log(run, &[Read(run.records), Print(run.records)], "dump @")),
+    })
+    .needs(&[SEARCH, DECRYPTION, LIVENESS]),
+    case("seawall groups", GROUPED, |run| on_log(run, &checked_listing_job(run), "groups @"))
+        .needs(&[SEARCH, DECRYPTION, LIVENESS]),
+    case("seawall map", ALL, |run| on_log(run, &verify_job(run), "map @"))
+        .needs(&[SEARCH, DECRYPTION, LIVENESS]),
+    case("seawall report", ALL, |run| on_log(run, &verify_job(run), "report @ --html NEW"))
+        .needs(&[SEARCH, DECRYPTION, LIVENESS]),
+    case("seawall dump", ALL, |run| {
+        // The line of a group's record is twice as long.
+        let lines = if run.groups == 0 { run.records } else { 2 * run.records };
+        on_log(run, &[Read(run.records), Print(lines)], "dump @")
+    })
+    .needs(&[SEARCH, LIVENESS]),
     case("seawall dump --json", "plain-encrypted raft-few", |run| {
         // A document has the whole payload, which is four times a line's share of it.
         on_log(run, &[Read(run.records), Print(4 * run.records)], "dump @ --json")
@@ -38,56 +50,65 @@ pub(crate) const CASES: &[Case] = &[
     case("seawall dump --group", "groups-many raft-many", |run| {
         on_log(run, &few_job(run), "dump @ --group 1")
     })
-    .needs_more(DUMPS_DEAD_RECORDS),
+    .needs(&[SEARCH, HEADERS]),
     case("seawall dump --stream", "streams-many", |run| {
         on_log(run, &few_job(run), "dump @ --stream stream-1")
     })
-    .needs_more(DUMPS_DEAD_RECORDS),
+    .needs(&[SEARCH, HEADERS]),
     case("seawall dump --group --index", "groups raft", |run| {
         on_log(run, &few_job(run), "dump @ --group 1 --index 7")
     })
-    .needs_more(DUMPS_DEAD_RECORDS),
+    .needs(&[SEARCH, HEADERS]),
     case("seawall dump --from", ALL, |run| {
         on_log(run, &few_job(run), &format!("dump @ --from {}", near_end(run)))
-    }),
+    })
+    .needs(&[SEARCH]),
     case("seawall tail --from", "plain raft", |run| {
         on_log(run, &few_job(run), &format!("tail @ --count 50 --from {}", near_end(run)))
-    }),
+    })
+    .needs(&[SEARCH]),
     case("seawall tail, idle for 10 polls", "plain-compressed raft", |run| {
         on_log(run, &end_job(run), "tail @ --every 50")
-    }),
+    })
+    .needs(&[SEARCH, SECOND_VIEW]),
     // No footer says whether its segment has plain text, so this reads every record.
     case("seawall key needed", "plain-encrypted groups-many", |run| {
         on_log(run, &[Read(run.records)], "key needed @")
-    }),
-    case("seawall purge", GROUPED, |run| command(run, &open_job(run), "purge @", &run.copy())),
-    case("seawall repair, of an intact log", ALL, |run| on_log(run, &verify_job(run), "repair @")),
+    })
+    .needs(&[SEARCH]),
+    case("seawall purge", GROUPED, |run| command(run, &open_job(run), "purge @", &run.copy()))
+        .needs(&[SEARCH, SECOND_VIEW]),
+    case("seawall repair, of an intact log", ALL, |run| on_log(run, &verify_job(run), "repair @"))
+        .needs(&[SEARCH, DECRYPTION]),
     case("seawall repair, the plan", ALL, |run| {
         command(run, &verify_job(run), "repair @", &corrupt_copy(run))
-    }),
+    })
+    .needs(&[SEARCH, DECRYPTION, LOSS]),
     case("seawall repair --yes", "plain-compressed streams-many raft", |run| {
         command(run, &repair_job(run), "repair @ --yes --accept-loss", &corrupt_copy(run))
-    }),
+    })
+    .needs(&[SEARCH, LOSS, UNDO, REWRITE]),
     case("seawall repair --from --yes", "raft", |run| {
         let line = format!("repair @ --yes --from {}", run.dir().display());
         command(run, &repair_job(run), &line, &corrupt_copy(run))
-    }),
+    })
+    .needs(&[SEARCH, SOURCE, UNDO]),
     case("seawall repair --undo", "plain-compressed raft-many", |run| {
         let dir = corrupt_copy(run);
         launch(&arguments(run, "repair @ --yes --accept-loss", &dir));
         command(run, &copy_job(run), "repair @ --undo --yes", &dir)
     })
-    .needs_more("an undo checks all copies before it changes a file, and scans the log for later writes"),
-    case("seawall recover, the plan", "raft", |run| recover(run, "recover @ --all-groups --voters 1")),
+    .needs(&[UNDO]),
+    case("seawall recover, the plan", "raft", |run| recover(run, "recover @ --all-groups --voters 1"))
+        .needs(&[SEARCH]),
     case("seawall recover --yes", "raft", |run| recover(run, "recover @ --all-groups --voters 1 --yes"))
-        .needs_more(
-            "it surveys the log again under the lock, and copies or checksums every file for the undo",
-        ),
+        .needs(&[SEARCH, UNDER_LOCK, UNDO]),
     case("seawall restore", "raft", |run| {
         let backup = run.empty_dir().join("backup");
         run.log().as_raft().unwrap().backup(&backup).unwrap();
         command(run, &rewrite_job(run), "restore NEW --node 1 --from @", &backup)
-    }),
+    })
+    .needs(&[SEARCH, CHECK_FIRST, PREALLOCATION]),
     case("seawall archive status", ARCHIVED, |run| {
         on_archive(run, &[Seek(run.segments)], "archive status @")
     }),
@@ -95,21 +116,27 @@ pub(crate) const CASES: &[Case] = &[
     case("seawall archive keys", "plain-encrypted", |run| {
         on_archive(run, &[Seek(run.segments)], "archive keys @")
     })
-    .needs_more("no manifest lists keys, so the command downloads each segment once and reads every record"),
+    .needs(&[KEYS_OF_RECORDS]),
     case("seawall archive verify", ARCHIVED, |run| {
         on_archive(run, &[Scan(run.bytes), Read(run.records)], "archive verify @")
-    }),
+    })
+    .needs(&[KEYS_OF_RECORDS]),
     case("seawall archive restore", ARCHIVED, |run| {
         let state = if run.groups == 0 { " --state-empty" } else { "" };
         on_archive(run, &restore_job(run), &format!("archive restore @ NEW{state}"))
-    }),
+    })
+    .needs(&[FOOTERS]),
+    case("seawall upgrade", "plain-compressed raft", |run| {
+        let job = if run.groups == 0 { repair_job(run) } else { conversion_job(run) };
+        command(run, &job, "upgrade @ NEW", &legacy_log(run))
+    })
+    .needs(&[SEARCH, CHECK_FIRST, PREALLOCATION]),
     #[cfg(feature = "import-raft-engine")]
     case("seawall import-raft-engine", "raft", |run| {
         let line = "import-raft-engine @ NEW --hard-state-key hs --conf-state-key cs";
-        // The import reads its copy back, and compares it with the source.
-        let job = [&rewrite_job(run)[..], &[Read(2 * run.records)]].concat();
-        command(run, &job, line, &raft_engine_log(run))
-    }),
+        command(run, &conversion_job(run), line, &raft_engine_log(run))
+    })
+    .needs(&[CHECK_FIRST, PREALLOCATION]),
 ];
 
 /// Learns the groups, and prints a line for each.
@@ -130,6 +157,30 @@ fn few_job(run: &Run<'_>) -> Vec<Step> {
 /// Checks the log, saves what the repair replaces, and checks the result.
 fn repair_job(run: &Run<'_>) -> Vec<Step> {
     [&verify_job(run)[..], &copy_job(run), &verify_job(run)].concat()
+}
+
+/// A conversion reads its copy back, and compares it with the source.
+fn conversion_job(run: &Run<'_>) -> Vec<Step> {
+    [&rewrite_job(run)[..], &[Read(2 * run.records)]].concat()
+}
+
+fn legacy_log(run: &Run<'_>) -> PathBuf {
+    let dir = run.empty_dir();
+    let wal = run.kind.options().owner(3).open(&dir).unwrap();
+    let mut batch = wal.batch();
+    (1..=run.groups).for_each(|id| push(&mut batch, CREATED, id, 0, &new_group()));
+    for number in 0..run.records {
+        match run.groups {
+            0 => drop(batch.push(payload(number))),
+            groups => push(&mut batch, ENTRY, number % groups + 1, number / groups + 1, &payload(number)),
+        }
+        if (number + 1).is_multiple_of(BATCH) {
+            wal.commit(std::mem::replace(&mut batch, wal.batch())).unwrap();
+        }
+    }
+    wal.close().unwrap();
+    legacy_format::convert(&dir);
+    dir
 }
 
 /// Recovers every group of a copy in which each has three voters.
@@ -165,7 +216,7 @@ fn on_archive(run: &Run<'_>, job: &[Step], line: &str) -> Outcome {
     command(run, job, line, &archive(run))
 }
 
-fn command(run: &Run<'_>, job: &[Step], line: &str, dir: &Path) -> Outcome {
+pub(crate) fn command(run: &Run<'_>, job: &[Step], line: &str, dir: &Path) -> Outcome {
     let arguments = arguments(run, line, dir);
     let (peak_memory, mut cost) = run.cost_of(|| launch(&arguments));
     cost.peak_memory = peak_memory;
@@ -182,7 +233,7 @@ fn arguments(run: &Run<'_>, line: &str, dir: &Path) -> Vec<PathBuf> {
         word => PathBuf::from(word),
     };
     let mut arguments: Vec<PathBuf> = line.split(' ').map(expand).collect();
-    if run.kind.encoding == Encoding::Encrypted {
+    if run.kind.is_encrypted() {
         let keys = run.empty_dir().join("keys");
         KeyFile::new(&keys).create_with(&key(1)).unwrap();
         arguments.extend(["--key-file".into(), keys]);
@@ -229,7 +280,7 @@ fn raft_engine_log(run: &Run<'_>) -> PathBuf {
     use raft_engine::{Config, Engine, LogBatch, MessageExt};
     use seawall_test_support::raft::{conf, hard};
 
-    use crate::logs::{BATCH, raft_entry};
+    use crate::logs::raft_entry;
 
     struct Entries;
     impl MessageExt for Entries {

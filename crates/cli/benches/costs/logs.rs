@@ -61,6 +61,10 @@ pub(crate) const KINDS: [Kind; 9] = [
 ];
 
 impl Kind {
+    pub(crate) fn is_encrypted(self) -> bool {
+        self.encoding == Encoding::Encrypted
+    }
+
     pub(crate) fn options(self) -> Options {
         let options = Options::new().compression(Compression::Never);
         match self.encoding {

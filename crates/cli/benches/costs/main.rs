@@ -1,9 +1,10 @@
 //! The cost of every call and command, beside the least that its job needs.
 //!
-//! `cargo bench -p seawall-cli --features import-raft-engine --bench costs -- [WORD...]`
+//! `cargo bench -p seawall-cli --features cluster,import-raft-engine --bench costs -- [WORD...]`
 //!
 //! Each case runs on logs of several kinds, with 20,000 records and with ten times as many. Its
-//! baseline does the same job with plain file calls. The benchmark prints a Markdown table and the
+//! baseline does the same job with plain file calls. A case that needs more than three times that
+//! names its reasons, whose steps are measured too. The benchmark prints a Markdown table and the
 //! worst ratios, and asserts no figure. Only the cases run whose name and kind contain every WORD.
 //! `--records N` sets the smaller size, `--cli PROGRAM` measures another build of the CLI, and
 //! `TMPDIR` chooses the device.
@@ -20,11 +21,15 @@ cfg_select! {
         mod commands;
         mod logs;
         mod offline;
+        mod openraft_store;
         mod probe;
         mod raft_drivers;
         mod reads;
+        mod reasons;
         mod report;
         mod run;
+        #[cfg(feature = "cluster")]
+        mod service;
         mod writes;
 
         #[global_allocator]

@@ -16,6 +16,9 @@ use seawall_test_support::raft::conf;
 use crate::baseline::Step::{self, Compress, Files, Index, Read, Scan, Seek};
 use crate::logs::{Interface, Layer, Log, payload, raft_options};
 use crate::raft_drivers::applied_log;
+use crate::reasons::{
+    ARCHIVE_CHECKS, ARCHIVED_SNAPSHOTS, DECRYPTION, HEADERS, LIVENESS, LOSS, SEARCH, SMALL_RUNS, SOURCE,
+};
 use crate::report::Outcome;
 use crate::run::{ALL, Case, GROUPED, Run, case, disk};
 use crate::writes::copy_job;
@@ -23,7 +26,7 @@ use crate::writes::copy_job;
 pub(crate) const ARCHIVED: &str = "plain-compressed plain-encrypted raft-many";
 
 pub(crate) const CASES: &[Case] = &[
-    case("LogView: open", ALL, |run| run.measure(&end_job(run), || view(run))),
+    case("LogView: open", ALL, |run| run.measure(&end_job(run), || view(run))).needs(&[SEARCH]),
     case("LogView: read every record", "plain", |run| {
         let view = view(run);
         run.measure(&[Read(run.records)], || {
@@ -39,7 +42,7 @@ pub(crate) const CASES: &[Case] = &[
             _ => drop(GroupView::of(&view).unwrap()),
         })
     })
-    .needs_more("`GroupView::of` trusts no footer, and so reads the header of every record"),
+    .needs(&[HEADERS]),
     case("verify", ALL, |run| {
         let (disk, options) = (disk(&run.dir()), run.kind.options());
         run.measure(&verify_job(run), || match run.kind.layer {
@@ -47,42 +50,50 @@ pub(crate) const CASES: &[Case] = &[
             Layer::Raft => drop(raft::inspect::verify_on(&disk, &raft_options(options), |_| {}).unwrap()),
             _ => drop(groups::inspect::verify_on(&disk, &options, |_| {}).unwrap()),
         })
-    }),
+    })
+    .needs(&[SEARCH, DECRYPTION]),
     case("plan to truncate a corrupt log", "plain", |run| {
         let disk = disk(&corrupt_copy(run));
         run.measure(&verify_job(run), || Plan::of(&disk, Choice::Cut).unwrap())
-    }),
+    })
+    .needs(&[SEARCH, LOSS]),
     case("plan to drop corrupt groups", "groups raft", |run| {
         let (disk, options) = (disk(&corrupt_copy(run)), run.kind.options());
         run.measure(&verify_job(run), || match run.kind.layer {
             Layer::Raft => drop(raft::repair::DropPlan::of(&disk, &raft_options(options)).unwrap()),
             _ => drop(groups::repair::DropPlan::of(&disk, &options).unwrap()),
         })
-    }),
+    })
+    .needs(&[SEARCH, DECRYPTION, LOSS]),
     case("plan to repair from a copy", "groups raft", |run| {
         let (source, disk, options) = (disk(&run.dir()), disk(&corrupt_copy(run)), run.kind.options());
         run.measure(&verify_job(run), || match run.kind.layer {
             Layer::Raft => drop(raft::repair::CopyPlan::of(&disk, &source, &raft_options(options)).unwrap()),
             _ => drop(groups::repair::CopyPlan::of(&disk, &source, &options).unwrap()),
         })
-    }),
+    })
+    .needs(&[SEARCH, DECRYPTION, LOSS, SOURCE]),
     case("survey for a lost quorum", "raft", |run| {
         let (disk, options) = (disk(&run.dir()), raft_options(run.kind.options()));
         run.measure(&verify_job(run), || raft::lost_quorum::Survey::of(&disk, &options).unwrap())
-    }),
+    })
+    .needs(&[SEARCH, LIVENESS]),
     case("archive: first run", ARCHIVED, |run| {
         let log = run.open_copy();
         let mut archiver = archiver(&log, &run.empty_dir());
         run.measure(&[&copy_job(run)[..], &[Compress(run.bytes)]].concat(), || archiver.save().unwrap())
-    }),
-    case("archive: 20 runs after one record each", ARCHIVED, |run| small_runs(run, &run.open_copy())),
+    })
+    .needs(&[ARCHIVE_CHECKS]),
+    case("archive: 20 runs after one record each", ARCHIVED, |run| small_runs(run, &run.open_copy()))
+        .needs(&[ARCHIVE_CHECKS]),
     case("archive: 20 runs beside many snapshots", "raft-many", |run| {
         let log = applied_log(run);
         for id in 1..=run.groups / 10 {
             log.as_raft().unwrap().group(id).unwrap().save_snapshot(1, conf(&[1]), payload(id)).unwrap();
         }
         small_runs(run, &log)
-    }),
+    })
+    .needs(&[ARCHIVE_CHECKS, ARCHIVED_SNAPSHOTS]),
     case("archive: verify", ARCHIVED, |run| {
         let store = Directory::open(archive(run)).unwrap();
         run.measure(&[Scan(run.bytes), Read(run.records)], || {
@@ -154,11 +165,10 @@ pub(crate) fn archive(run: &Run<'_>) -> PathBuf {
 
 /// Each run stores the new bytes and a restore point.
 fn small_runs(run: &Run<'_>, log: &Log) -> Outcome {
-    const RUNS: u64 = 20;
     let mut archiver = archiver(log, &run.empty_dir());
     archiver.save().unwrap();
-    run.measure(&[Step::Commit { records: RUNS, syncs: RUNS }, Files(2 * RUNS)], || {
-        for number in run.records..run.records + RUNS {
+    run.measure(&[Step::Commit { records: SMALL_RUNS, syncs: SMALL_RUNS }, Files(2 * SMALL_RUNS)], || {
+        for number in run.records..run.records + SMALL_RUNS {
             log.write(number..number + 1, 1, Interface::Blocking);
             archiver.save().unwrap();
         }

@@ -14,9 +14,10 @@ use seawall_test_support::raft::{conf, hard};
 use crate::baseline::Step::{Commit, Files, Index, Read, Scan, Seek, Store};
 use crate::logs::Interface::{self, Async, Blocking};
 use crate::logs::{BATCH, Log, block_on, payload, raft_entry, raft_options};
+use crate::reasons::{PREALLOCATION, SOME_PREALLOCATION};
 use crate::report::Outcome;
 use crate::run::{Case, Run, case};
-use crate::writes::{PREALLOCATES, purge_job};
+use crate::writes::purge_job;
 
 pub(crate) const CASES: &[Case] = &[
     case("ReadyLoop: start, elect and replay", "raft", |run| {
@@ -37,11 +38,12 @@ pub(crate) const CASES: &[Case] = &[
             }
         })
     })
-    .needs_more(PREALLOCATES),
-    case("ReadyLoop: next", "raft-few", |run| one_ready_loop(run, Blocking)),
-    case("ReadyLoop: next, async", "raft-few", |run| one_ready_loop(run, Async)),
-    case("Node: propose and drive", "raft-few", |run| one_node(run, Blocking)),
-    case("Node: propose and drive, async", "raft-few", |run| one_node(run, Async)),
+    .needs(&[SOME_PREALLOCATION]),
+    case("ReadyLoop: next", "raft-few", |run| one_ready_loop(run, Blocking)).needs(&[SOME_PREALLOCATION]),
+    case("ReadyLoop: next, async", "raft-few", |run| one_ready_loop(run, Async)).needs(&[SOME_PREALLOCATION]),
+    case("Node: propose and drive", "raft-few", |run| one_node(run, Blocking)).needs(&[SOME_PREALLOCATION]),
+    case("Node: propose and drive, async", "raft-few", |run| one_node(run, Async))
+        .needs(&[SOME_PREALLOCATION]),
     case("save small snapshots", "raft-many", |run| {
         let log = applied_log(run);
         let save = |id| raft(&log).group(id).unwrap().save_snapshot(1, conf(&[1]), payload(id)).unwrap();
@@ -70,7 +72,7 @@ pub(crate) const CASES: &[Case] = &[
             raft(&log).purge().unwrap()
         })
     }),
-    case("migrate from another Storage", "raft", migrate),
+    case("migrate from another Storage", "raft", migrate).needs(&[PREALLOCATION]),
 ];
 
 type Member = (RawNode<SafeStorage>, ReadyLoop);
@@ -102,7 +104,7 @@ fn logger() -> slog::Logger {
     slog::Logger::root(slog::Discard, slog::o!())
 }
 
-fn proposals(run: &Run<'_>) -> u64 {
+pub(crate) fn proposals(run: &Run<'_>) -> u64 {
     run.records / 5
 }
 
@@ -142,7 +144,7 @@ fn beside_raft(run: &Run<'_>, groups: u64, work: impl FnOnce()) -> Outcome {
 }
 
 /// Elects a single voter in each group, and commits the proposals in batches.
-fn raft_in_memory(groups: u64, proposals: u64) {
+pub(crate) fn raft_in_memory(groups: u64, proposals: u64) {
     fn handle_ready(raw: &mut RawNode<MemStorage>) {
         while raw.has_ready() {
             let ready = raw.ready();

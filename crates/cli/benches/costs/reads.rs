@@ -8,14 +8,11 @@ use raft::Storage as _;
 use seawall::Lsn;
 
 use crate::baseline::Step::{self, Index, Read, Seek};
-use crate::logs::{Layer, Log, block_on, scattered, with_groups};
+use crate::logs::{Layer, Log, MESSAGES, block_on, scattered, with_groups};
 use crate::run::{ALL, Case, GROUPED, Run, case};
 
 /// The calls of a case that asks for little, whatever the size of the log.
 const FEW: u64 = 2000;
-
-const FINDS_BLOCK: &str =
-    "an iterator needs its block's header, which lies up to one batch before the record";
 
 pub(crate) const CASES: &[Case] = &[
     case("iterate", "plain", |run| run.measure_on(&[Read(run.records)], |log| drain(log.wal().iter()))),
@@ -36,8 +33,7 @@ pub(crate) const CASES: &[Case] = &[
         run.measure_on(&[Seek(FEW)], |log| {
             lsns.iter().for_each(|lsn| drain(log.wal().iter_from(*lsn).take(1)))
         })
-    })
-    .needs_more(FINDS_BLOCK),
+    }),
     case("read every group", GROUPED, |run| {
         let read = |log: &Log| (1..=run.groups).for_each(|id| log.read(id, 0..run.records / run.groups));
         // The records of a small group are scattered over the log.
@@ -72,8 +68,9 @@ pub(crate) const CASES: &[Case] = &[
     }),
     case("abandon long polls, async", "streams", |run| {
         run.measure_on(&[Index(run.records / 10)], |log| {
+            let end = run.records / run.groups * MESSAGES;
             for stream in log.as_streams().1.iter().cycle().take(run.records as usize / 10) {
-                let poll = std::pin::pin!(stream.wait_for_async(u64::MAX / 2));
+                let poll = std::pin::pin!(stream.wait_for_async(end));
                 assert!(poll.poll(&mut Context::from_waker(Waker::noop())).is_pending());
             }
         })

@@ -1,5 +1,7 @@
 //! Prints the table, and the worst ratios.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::logs::Kind;
 use crate::probe::Cost;
 use crate::run::Case;
@@ -34,20 +36,40 @@ struct Ratio {
     of: &'static str,
 }
 
-impl Outcome {
+/// An outcome, and the cost of the steps that its case's reasons add to the baseline.
+#[derive(Clone, Copy)]
+pub(crate) struct Measured {
+    pub(crate) outcome: Outcome,
+    pub(crate) of_reasons: Cost,
+}
+
+impl Measured {
     /// Both sides of a ratio get about a millisecond's worth added, so that a negligible cost has
     /// none. The calls are part of the CPU time, and no baseline keeps its data in memory.
-    fn worst_ratio(&self) -> Ratio {
-        let ratio = |of, amount: fn(&Cost) -> u64| Ratio {
-            value: amount(&self.cost) as f64 / amount(&self.baseline) as f64,
+    fn worst_ratio(&self, more: &Cost) -> Ratio {
+        let Outcome { cost, baseline } = &self.outcome;
+        let ratio = |of, amount: fn(&Cost) -> u64, negligible: u64| Ratio {
+            value: (amount(cost) + negligible) as f64 / (amount(baseline) + amount(more) + negligible) as f64,
             of,
         };
         let ratios = [
-            ratio("CPU", |cost| cost.cpu_micros + 1000),
-            ratio("bytes", |cost| cost.bytes_read + cost.bytes_written + 4_000_000),
-            ratio("syncs", |cost| cost.syncs + 5),
+            ratio("CPU", |cost| cost.cpu_micros, 1000),
+            ratio("bytes", |cost| cost.bytes_read + cost.bytes_written, 4_000_000),
+            ratio("syncs", |cost| cost.syncs, 5),
         ];
         ratios.into_iter().max_by(|a, b| a.value.total_cmp(&b.value)).unwrap()
+    }
+
+    fn ratio(&self) -> Ratio {
+        self.worst_ratio(&Cost::default())
+    }
+
+    pub(crate) fn ratio_with_reasons(&self) -> f64 {
+        self.worst_ratio(&self.of_reasons).value
+    }
+
+    pub(crate) fn is_within_limit(&self) -> bool {
+        self.ratio_with_reasons() <= LIMIT
     }
 }
 
@@ -56,6 +78,7 @@ struct Row {
     kind: Kind,
     /// The worse of the two sizes.
     ratio: Ratio,
+    with_reasons: f64,
 }
 
 pub(crate) struct Report(Vec<Row>);
@@ -72,12 +95,13 @@ impl Report {
             );
         }
         let names = COLUMNS.map(|column| column.name).join(" | ");
-        println!("\n| case | log | {names} | ratio at 1x | at 10x | growth |");
-        println!("{}|", "|---".repeat(COLUMNS.len() + 5));
+        println!("\n| case | log | {names} | ratio at 1x | at 10x | with reasons | growth |");
+        println!("{}|", "|---".repeat(COLUMNS.len() + 6));
         Report(Vec::new())
     }
 
-    pub(crate) fn add(&mut self, case: &'static Case, kind: Kind, [small, large]: [Outcome; 2]) {
+    pub(crate) fn add(&mut self, case: &'static Case, kind: Kind, sizes: [Measured; 2]) {
+        let [small, large] = sizes.map(|measured| measured.outcome);
         let cells = COLUMNS.map(|column| {
             let decimals = usize::from(column.unit > 1.0);
             let [cost, baseline] =
@@ -85,9 +109,10 @@ impl Report {
             format!("{cost:.decimals$} / {baseline:.decimals$}")
         });
         let growth = |small: Cost, large: Cost| large.cpu_micros as f64 / small.cpu_micros.max(1) as f64;
-        let [at_small, at_large] = [small.worst_ratio(), large.worst_ratio()];
+        let [at_small, at_large] = sizes.map(|measured| measured.ratio());
+        let with_reasons = sizes[0].ratio_with_reasons().max(sizes[1].ratio_with_reasons());
         println!(
-            "| {} | {} | {} | {:.1} | {:.1} | {:.1} / {:.1} |",
+            "| {} | {} | {} | {:.1} | {:.1} | {with_reasons:.1} | {:.1} / {:.1} |",
             case.name,
             kind.name,
             cells.join(" | "),
@@ -97,20 +122,33 @@ impl Report {
             growth(small.baseline, large.baseline),
         );
         let ratio = if at_small.value > at_large.value { at_small } else { at_large };
-        self.0.push(Row { case, kind, ratio });
+        self.0.push(Row { case, kind, ratio, with_reasons });
     }
 
-    /// Prints each case once, with its worst kind of log: the ten worst, and all above the limit.
+    /// Prints each case that is above the limit once, with its worst kind of log.
     pub(crate) fn end(mut self) {
         self.0.sort_by(|a, b| b.ratio.value.total_cmp(&a.ratio.value));
-        let mut seen = std::collections::HashSet::new();
-        self.0.retain(|row| seen.insert(row.case.name));
-        println!("\n| worst ratio | of | case | log | why the job needs more |\n|---|---|---|---|---|");
-        for (rank, Row { case, kind, ratio }) in self.0.iter().enumerate() {
-            if rank < 10 || ratio.value > LIMIT {
-                let reason = case.reason.unwrap_or_default();
-                println!("| {:.1} | {} | {} | {} | {reason} |", ratio.value, ratio.of, case.name, kind.name);
+        let mut printed = BTreeSet::new();
+        let mut reasons = BTreeMap::new();
+        println!("\n| worst ratio | of | case | log | with reasons | reasons |\n|---|---|---|---|---|---|");
+        for Row { case, kind, ratio, .. } in self.0.iter().filter(|row| row.ratio.value > LIMIT) {
+            if !printed.insert(case.name) {
+                continue;
             }
+            let rows = self.0.iter().filter(|row| row.case.name == case.name);
+            let with_reasons = rows.map(|row| row.with_reasons).fold(0.0, f64::max);
+            let names = Vec::from_iter(case.reasons.iter().map(|reason| reason.name)).join(", ");
+            let Ratio { value, of } = ratio;
+            println!("| {value:.1} | {of} | {} | {} | {with_reasons:.1} | {names} |", case.name, kind.name);
+            reasons.extend(case.reasons.iter().map(|reason| (reason.name, reason.why)));
         }
+        println!();
+        reasons.iter().for_each(|(name, why)| println!("* {name}: {why}"));
+        let above = self.0.iter().filter(|row| row.ratio.value > LIMIT).count();
+        let unexplained = self.0.iter().filter(|row| row.with_reasons > LIMIT).count();
+        println!(
+            "\n{above} of {} rows are above {LIMIT}, and {unexplained} even with their reasons.",
+            self.0.len()
+        );
     }
 }

@@ -14,16 +14,17 @@ use tempfile::TempDir;
 use crate::baseline::{Baseline, Step};
 use crate::logs::{BATCH, Interface, KINDS, Kind, Layer, Log};
 use crate::probe::{Cost, Probe};
-use crate::report::{Outcome, Report};
-use crate::{commands, offline, raft_drivers, reads, writes};
+use crate::reasons::Reason;
+use crate::report::{Measured, Outcome, Report};
+use crate::{commands, offline, openraft_store, raft_drivers, reads, writes};
 
 pub(crate) struct Case {
     pub(crate) name: &'static str,
     /// The case runs on the kinds whose names begin with one of these words.
     kinds: &'static str,
     run: fn(&Run<'_>) -> Outcome,
-    /// Why the job needs more than three times its baseline, if it does.
-    pub(crate) reason: Option<&'static str>,
+    /// Why the job may need more than three times its baseline.
+    pub(crate) reasons: &'static [Reason],
 }
 
 /// An id that no case uses.
@@ -34,13 +35,31 @@ pub(crate) const GROUPED: &str = "groups streams raft";
 pub(crate) const MANY: &str = "groups-many streams-many raft-many";
 
 pub(crate) const fn case(name: &'static str, kinds: &'static str, run: fn(&Run<'_>) -> Outcome) -> Case {
-    Case { name, kinds, run, reason: None }
+    Case { name, kinds, run, reasons: &[] }
 }
 
 impl Case {
-    pub(crate) const fn needs_more(mut self, reason: &'static str) -> Case {
-        self.reason = Some(reason);
+    pub(crate) const fn needs(mut self, reasons: &'static [Reason]) -> Case {
+        self.reasons = reasons;
         self
+    }
+
+    fn measure(&self, run: &Run<'_>) -> Measured {
+        let once = || {
+            let outcome = (self.run)(run);
+            let steps: Vec<Step> = self.reasons.iter().flat_map(|reason| (reason.steps)(run)).collect();
+            let of_reasons = if steps.is_empty() { Cost::default() } else { run.baseline_of(&steps, || {}) };
+            run.scratch.take();
+            Measured { outcome, of_reasons }
+        };
+        let first = once();
+        if first.is_within_limit() {
+            return first;
+        }
+        // CPU times are noisy, so a case above the limit gets the median of three.
+        let mut all = [first, once(), once()];
+        all.sort_by(|a, b| a.ratio_with_reasons().total_cmp(&b.ratio_with_reasons()));
+        all[1]
     }
 
     fn is_chosen(&self, kind: Kind, words: &[String]) -> bool {
@@ -67,16 +86,20 @@ pub(crate) fn main() {
     let probe = Probe::new();
     let baseline = Baseline::new(10 * records);
     let mut report = Report::begin(records, probe.counts_all_calls());
-    let cases = [writes::CASES, reads::CASES, raft_drivers::CASES, offline::CASES, commands::CASES];
+    let cases = [
+        writes::CASES,
+        reads::CASES,
+        raft_drivers::CASES,
+        openraft_store::CASES,
+        #[cfg(feature = "cluster")]
+        crate::service::CASES,
+        offline::CASES,
+        commands::CASES,
+    ];
     for kind in KINDS {
         let sizes = LazyCell::new(|| [records, 10 * records].map(|n| Run::new(kind, n, &probe, &baseline)));
         for case in cases.into_iter().flatten().filter(|case| case.is_chosen(kind, &words)) {
-            let outcomes = sizes.each_ref().map(|run| {
-                let outcome = (case.run)(run);
-                run.scratch.take();
-                outcome
-            });
-            report.add(case, kind, outcomes);
+            report.add(case, kind, sizes.each_ref().map(|run| case.measure(run)));
         }
     }
     report.end();
@@ -92,6 +115,8 @@ pub(crate) struct Run<'a> {
     pub(crate) segments: u64,
     /// The used bytes of the newest segment, which has no footer.
     pub(crate) newest_bytes: u64,
+    /// The rest of the newest segment.
+    pub(crate) unwritten_bytes: u64,
     probe: &'a Probe,
     baseline: &'a Baseline,
     shared: OnceCell<Log>,
@@ -116,9 +141,24 @@ impl<'a> Run<'a> {
         let view = seawall::LogView::open(&dir).unwrap();
         let bytes = view.segments().iter().map(|segment| segment.used_bytes()).sum();
         let segments = view.segments().len() as u64;
-        let newest_bytes = view.segments().last().unwrap().used_bytes();
+        let newest = view.segments().last().unwrap();
+        let newest_bytes = newest.used_bytes();
+        let unwritten_bytes = newest.capacity().saturating_sub(newest_bytes);
         let (shared, scratch) = Default::default();
-        Run { kind, records, groups, bytes, segments, newest_bytes, probe, baseline, shared, root, scratch }
+        Run {
+            kind,
+            records,
+            groups,
+            bytes,
+            segments,
+            newest_bytes,
+            unwritten_bytes,
+            probe,
+            baseline,
+            shared,
+            root,
+            scratch,
+        }
     }
 
     /// The closed log, which no case may change.

@@ -7,31 +7,25 @@ use seawall::groups::{KeyScope, Position, ScanOrder};
 use seawall::streams::Keep;
 use seawall_test_support::encryption::with_keys;
 
-use crate::baseline::Step::{self, Commit, Files, Index, Read, Scan, Seek, Store, WriteEach};
+use crate::baseline::Step::{self, Commit, Files, Index, KeepValues, Read, Scan, Seek, Store, WriteEach};
 use crate::logs::Interface::{self, Async, Blocking};
 use crate::logs::{BATCH, Layer, Log, MESSAGES, payload, scattered, with_groups};
 use crate::offline::view_job;
+use crate::reasons::{HAND_OFF, NEW_SEGMENTS, NEXT_SEGMENT, PREALLOCATION, SEARCH, SOME_PREALLOCATION};
 use crate::report::Outcome;
 use crate::run::{ALL, Case, GROUPED, MANY, Run, case, copy_durably};
 
-/// Beyond its baseline's bytes, such a case moves about the size of the segments that it begins.
-pub(crate) const PREALLOCATES: &str = "a growing log zero-fills its next segment, or reads it into the page \
-    cache, so that no commit waits for that; `--bench filling` shows the gain. That explains bytes and syncs";
-
-const BEGINS_SEGMENT: &str = "each run begins a segment, and the next open searches all of it for durability evidence, and reads the \
-    header and footer of each earlier one: see the header of `wal::recovery`";
-
 pub(crate) const CASES: &[Case] = &[
     case("commit batches", ALL, |run| commit_batches(run, run.kind.options(), Blocking))
-        .needs_more(PREALLOCATES),
+        .needs(&[PREALLOCATION]),
     case("commit batches, async", ALL, |run| commit_batches(run, run.kind.options(), Async))
-        .needs_more(PREALLOCATES),
+        .needs(&[PREALLOCATION]),
     case("commit batches with a standby", "raft-few", |run| {
         commit_batches(run, run.kind.options().standby(run.empty_dir()), Blocking)
     })
-    .needs_more(PREALLOCATES),
+    .needs(&[PREALLOCATION]),
     case("commit single records", ALL, |run| commit_singly(run, Blocking)),
-    case("commit single records, async", "plain raft", |run| commit_singly(run, Async)),
+    case("commit single records, async", "plain raft", |run| commit_singly(run, Async)).needs(&[HAND_OFF]),
     case("write without a sync", "plain streams", |run| {
         let log = run.new_log(run.kind.options());
         let write = |number: u64| match run.kind.layer {
@@ -47,30 +41,32 @@ pub(crate) const CASES: &[Case] = &[
             log.wal().sync().unwrap();
         })
     })
-    .needs_more(PREALLOCATES),
+    .needs(&[SOME_PREALLOCATION]),
     case("append beside waiting consumers", "streams-many", append_beside_consumers),
     case("open", ALL, |run| {
         let dir = run.copy();
         run.measure(&open_job(run), || run.open(&dir))
-    }),
+    })
+    .needs(&[SEARCH, NEXT_SEGMENT]),
     case("open after a kill", "plain raft", |run| {
         let dir = run.empty_dir();
         let log = run.new_log(run.kind.options());
         log.write(0..run.records, BATCH, Blocking);
         copy_durably(log.wal().disk().path(), &dir);
         run.measure(&open_job(run), || run.open(&dir))
-    }),
+    })
+    .needs(&[SEARCH, NEXT_SEGMENT]),
     case("close", "plain raft", |run| {
         let log = run.open_copy();
         log.write(run.records..run.records + BATCH, BATCH, Blocking);
         run.measure(&[Files(1)], || log.close())
     }),
     case("open, append and close, repeatedly", "plain-encrypted", |run| runs_of_a_tool(run, false))
-        .needs_more(BEGINS_SEGMENT),
+        .needs(&[NEW_SEGMENTS]),
     case("open, append, checkpoint and close, repeatedly", "plain-encrypted", |run| {
         runs_of_a_tool(run, true)
     })
-    .needs_more(BEGINS_SEGMENT),
+    .needs(&[NEW_SEGMENTS]),
     case("checkpoint", "plain", |run| {
         let log = run.open_copy();
         let step = (run.records / run.repeats()) as usize;
@@ -81,7 +77,7 @@ pub(crate) const CASES: &[Case] = &[
     }),
     case("create groups in one commit", MANY, |run| {
         let log = run.open_copy();
-        let job = [Commit { records: run.groups, syncs: 1 }, Index(run.groups)];
+        let job = [Commit { records: run.groups, syncs: 1 }, KeepValues(run.groups)];
         run.measure(&job, || log.create(run.groups + 1..2 * run.groups + 1))
     }),
     case("create groups one by one", MANY, |run| {
@@ -104,7 +100,7 @@ pub(crate) const CASES: &[Case] = &[
         let count = run.records / 50;
         let consumers =
             || (0..count).map(|n| (&all[(n % run.groups) as usize], format!("c{}", n / run.groups % 50)));
-        run.measure(&[Commit { records: count, syncs: 1 }, Index(2 * count)], || {
+        run.measure(&[Commit { records: count, syncs: 1 }, KeepValues(count)], || {
             let mut batch = streams.batch();
             consumers().for_each(|(stream, name)| batch.set_position(stream, name, MESSAGES));
             streams.commit(&batch).unwrap();
@@ -140,11 +136,13 @@ pub(crate) const CASES: &[Case] = &[
         let log = run.open_copy();
         log.as_groups().remove_group(1).unwrap();
         run.measure(&rewrite_job(run), || log.as_groups().erase().unwrap())
-    }),
+    })
+    .needs(&[PREALLOCATION]),
     case("reencrypt", "groups-many", |run| {
         let log = run.open_with(run.kind.options().encryption(with_keys(&[1, 2])), &run.copy());
         run.measure(&rewrite_job(run), || log.as_groups().reencrypt().unwrap())
-    }),
+    })
+    .needs(&[PREALLOCATION]),
     case("backup", "plain groups-few raft-many", |run| {
         let (log, to) = (run.log(), run.empty_dir().join("backup"));
         run.measure(&copy_job(run), || match run.kind.layer {
@@ -178,7 +176,9 @@ pub(crate) fn single_commits(run: &Run<'_>) -> Step {
 
 fn commit_batches(run: &Run<'_>, options: Options, interface: Interface) -> Outcome {
     let log = run.new_log(options);
-    let job = [Commit { records: run.records, syncs: run.records / BATCH }];
+    // The entries of many groups are indexed one by one.
+    let indexed = if run.kind.has_many { run.records } else { 0 };
+    let job = [Commit { records: run.records, syncs: run.records / BATCH }, Index(indexed)];
     run.measure(&job, || log.write(0..run.records, BATCH, interface))
 }
 
@@ -220,7 +220,7 @@ fn keys(run: &Run<'_>) -> Outcome {
     let count = run.records / 10;
     let scope = |number: u64| KeyScope::Group(number % run.groups + 1);
     let key = |number: u64| scattered(number).to_be_bytes();
-    run.measure(&[Commit { records: count, syncs: count / BATCH }, Index(3 * count)], || {
+    run.measure(&[Commit { records: count, syncs: count / BATCH }, KeepValues(count)], || {
         with_groups!(log, |log| {
             for first in (0..count).step_by(BATCH as usize) {
                 let mut batch = log.batch();
