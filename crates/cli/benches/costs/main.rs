@@ -6,6 +6,7 @@
 //! baseline does the same job with plain file calls. A case that needs more than three times that
 //! names its reasons, whose steps are measured too. The benchmark prints a Markdown table and the
 //! worst ratios, and asserts no figure. Only the cases run whose name and kind contain every WORD.
+//! Those of openraft also need `RUSTFLAGS="--cfg peers"`.
 //! `--records N` sets the smaller size, `--cli PROGRAM` measures another build of the CLI, and
 //! `TMPDIR` chooses the device.
 //!
@@ -17,14 +18,18 @@ cfg_select! {
     target_os = "linux" => {
         use seawall_test_support::counting_allocator::Counting;
 
+        // Some steps and reasons belong to cases that need a feature.
+        #[allow(dead_code)]
         mod baseline;
         mod commands;
         mod logs;
         mod offline;
+        #[cfg(peers)]
         mod openraft_store;
         mod probe;
         mod raft_drivers;
         mod reads;
+        #[allow(dead_code)]
         mod reasons;
         mod report;
         mod run;

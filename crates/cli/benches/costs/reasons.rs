@@ -35,11 +35,12 @@ fn prepared(bytes: u64) -> u64 {
     total + next
 }
 
-const PREALLOCATES: &str = "A growing log creates its next segment in the background, and zero-fills it \
-    or reads it into the page cache, so that no commit waits for that. `--bench filling` shows the gain.";
-
-pub(crate) const PREALLOCATION: Reason =
-    Reason { name: "preallocation", why: PREALLOCATES, steps: |run| vec![Prefault(prepared(run.bytes))] };
+pub(crate) const PREALLOCATION: Reason = Reason {
+    name: "preallocation",
+    why: "A growing log creates its next segment in the background, and zero-fills it \
+          or reads it into the page cache, so that no commit waits for that. `--bench filling` shows the gain.",
+    steps: |run| vec![Prefault(prepared(run.bytes))],
+};
 
 /// For a case that writes up to a fifth of the log's records.
 pub(crate) const SOME_PREALLOCATION: Reason = Reason {
@@ -140,24 +141,26 @@ pub(crate) const KEYS_OF_RECORDS: Reason = Reason {
 /// The archiver's runs in a case of small runs.
 pub(crate) const SMALL_RUNS: u64 = 20;
 
-const CHECKS_ARCHIVE: &str = "Each run checks its claim, lists each archived file so that it notices a lost \
-    object, syncs the path of each new one, and records its progress in the log's directory.";
-
 pub(crate) const ARCHIVE_CHECKS: Reason = Reason {
     name: "archive's checks",
-    why: CHECKS_ARCHIVE,
+    why: "Each run checks its claim, lists each archived file so that it notices a lost \
+          object, syncs the path of each new one, and records its progress in the log's directory.",
     steps: |run| vec![List(SMALL_RUNS * (run.segments + 4)), Files(3 * SMALL_RUNS)],
 };
 
 /// For a case with a snapshot for every tenth group.
-pub(crate) const ARCHIVED_SNAPSHOTS: Reason =
-    Reason { steps: |run| vec![Index(3 * SMALL_RUNS * run.groups / 10)], ..ARCHIVE_CHECKS };
-
-const HANDS_OFF: &str = "An async call must not block its executor, so another thread waits for the disk.";
+pub(crate) const ARCHIVED_SNAPSHOTS: Reason = Reason {
+    name: "archived snapshots",
+    why: "Each run compares the log's snapshots with the archive's.",
+    steps: |run| vec![Index(3 * SMALL_RUNS * run.groups / 10)],
+};
 
 /// For a case that repeats a call with a sync.
-pub(crate) const HAND_OFF: Reason =
-    Reason { name: "hand-off", why: HANDS_OFF, steps: |run| vec![HandOff(run.repeats())] };
+pub(crate) const HAND_OFF: Reason = Reason {
+    name: "hand-off",
+    why: "An async call must not block its executor, so another thread waits for the disk.",
+    steps: |run| vec![HandOff(run.repeats())],
+};
 
 pub(crate) const HAND_OFF_FOR_EACH_GROUP: Reason =
     Reason { steps: |run| vec![HandOff(run.groups)], ..HAND_OFF };

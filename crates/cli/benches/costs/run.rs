@@ -16,7 +16,7 @@ use crate::logs::{BATCH, Interface, KINDS, Kind, Layer, Log};
 use crate::probe::{Cost, Probe};
 use crate::reasons::Reason;
 use crate::report::{Measured, Outcome, Report};
-use crate::{commands, offline, openraft_store, raft_drivers, reads, writes};
+use crate::{commands, offline, raft_drivers, reads, writes};
 
 pub(crate) struct Case {
     pub(crate) name: &'static str,
@@ -90,7 +90,8 @@ pub(crate) fn main() {
         writes::CASES,
         reads::CASES,
         raft_drivers::CASES,
-        openraft_store::CASES,
+        #[cfg(peers)]
+        crate::openraft_store::CASES,
         #[cfg(feature = "cluster")]
         crate::service::CASES,
         offline::CASES,
