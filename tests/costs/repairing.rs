@@ -76,13 +76,17 @@ fn a_plan_searches_the_newest_segment_once() {
     let _alone = ALONE.lock();
     let dir = quick_dir();
     let size = corrupt_log(dir.path(), 256 << 10);
-    // A plan would search a spare file too.
-    let large = options(NEWEST).spare_segments(0);
-    let log = GroupOptions::new().wal(large).open_on(Meter::default().disk(dir.path())).unwrap();
+    let log = GroupOptions::new().wal(options(NEWEST)).open_on(Meter::default().disk(dir.path())).unwrap();
     log.create_group(2, None).unwrap();
     log.close().unwrap();
-    let newest = LogView::open(dir.path()).unwrap().segments().last().unwrap().capacity();
-    assert!(newest > size, "{newest}");
+    let newest = LogView::open(dir.path()).unwrap().segments().last().unwrap().clone();
+    assert!(newest.capacity() > size);
+    // A plan would also search the preallocated file that follows.
+    for file in std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path()) {
+        if file.extension().is_some_and(|extension| extension == "seg") && file.as_path() > newest.path() {
+            std::fs::remove_file(file).unwrap();
+        }
+    }
     let meter = Meter::default();
     let disk = meter.disk(dir.path());
     for rules in [None, Some(Rules::of_plain_groups())] {
