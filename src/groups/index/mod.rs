@@ -33,6 +33,7 @@ use std::sync::Arc;
 use thin_vec::ThinVec;
 
 use crate::Lsn;
+use crate::util::prefetch::{LINE, prefetch};
 pub(super) use run::{Adjacent, Counted, SegmentPositions, Slice, Width, Written};
 use run::{Run, Uncounted};
 
@@ -48,6 +49,9 @@ pub(super) enum Accuracy {
     /// Always estimate a trimmed run from its average entry size.
     Estimate,
 }
+
+/// The caller of [`Positions::measure`] adds a piece for the group's State, and one for its keys.
+const OTHER_PIECES: usize = 2;
 
 /// The positions of a group's entries, from its first index to its last.
 #[derive(Clone, Debug, Default)]
@@ -182,7 +186,7 @@ impl Positions {
         accuracy: Accuracy,
     ) -> std::result::Result<Vec<(Lsn, u64)>, Vec<Uncounted>> {
         self.split_at(bounds);
-        let mut pieces = Vec::with_capacity(self.earlier.len() + 1);
+        let mut pieces = Vec::with_capacity(self.earlier.len() + 1 + OTHER_PIECES);
         let mut uncounted = Vec::new();
         for run in self.earlier.iter_mut().chain(&mut self.last) {
             let about = match accuracy {
@@ -278,6 +282,14 @@ impl Positions {
     #[inline]
     pub(super) fn address_of_next(&self) -> Option<usize> {
         self.last.as_ref()?.address_of_next()
+    }
+
+    /// Prefetches about as many runs as a quiet group has in a log of a few segments. Their number
+    /// is stored with them, so reading it would wait for the memory.
+    pub(super) fn prefetch_runs(&self) {
+        const RUNS: usize = 8;
+        let start = self.earlier.as_ptr().addr();
+        (0..RUNS * size_of::<Run>()).step_by(LINE).for_each(|at| prefetch(start.wrapping_add(at)));
     }
 
     /// Adds the entries after the last one whose positions are in a segment summary's position

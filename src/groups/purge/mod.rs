@@ -66,7 +66,6 @@ use super::store::Store;
 use super::table::shared_group::SharedGroup;
 use super::types::error::Result;
 use crate::util::trace::{event, span};
-use crate::util::yielding::yielding;
 use crate::{Batch, Lsn, SegmentInfo, StreamRange};
 use disk_full::{free_with_reserve, frees_enough};
 use disk_usage::DiskUsage;
@@ -283,8 +282,8 @@ pub(super) fn restore_quarantined(store: &Store) -> Result<()> {
 /// `end`.
 fn release(store: &Store) -> Result<Lsn> {
     let end = store.wal.next_lsn();
-    let groups = store.groups.all().into_iter().chain([Arc::clone(store.groups.log_keys())]);
-    let lowest = yielding(groups).filter_map(|group| group.lowest_lsn()).min();
+    let groups = store.groups.scan().chain([Arc::clone(store.groups.log_keys())]);
+    let lowest = groups.filter_map(|group| group.lowest_lsn()).min();
     let to = lowest.map_or(end, |lowest| lowest.min(end));
     let unneeded = salvage::unneeded_quarantines(store);
     // The state in memory may not be durable yet. An empty batch's ticket resolves when all earlier

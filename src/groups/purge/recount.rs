@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use super::space::{Account, GroupLive};
+use super::space::{Account, GroupLive, Share};
 use crate::groups::codec::Kind;
 use crate::groups::codec::key_record::KeyKind;
 use crate::groups::store::Store;
@@ -57,10 +57,14 @@ pub(in crate::groups) fn recount(store: &Store) -> Result<Account> {
         }
     }
     drop(purging);
-    let of = |copied: Copied| GroupLive { group: copied.group, by_segment: copied.by_segment };
+    let of = |copied: Copied| GroupLive { group: copied.group, by_segment: shares(copied.by_segment) };
     let mut groups: Vec<GroupLive> = groups.into_values().map(of).collect();
     groups.sort_unstable_by_key(|live| live.group.id);
-    Ok(Account { segments, groups, log_keys })
+    Ok(Account { segments, groups, log_keys: shares(log_keys) })
+}
+
+fn shares(by_segment: BTreeMap<usize, u64>) -> Vec<Share> {
+    by_segment.into_iter().map(|(segment, bytes)| Share { segment, bytes }).collect()
 }
 
 /// Takes a snapshot of all groups at one LSN, and waits until that LSN is durable.

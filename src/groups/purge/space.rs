@@ -17,7 +17,6 @@
 //! that, and for [`Space`], its record headers are read once. Keys have running totals. A test
 //! compares the result with a full recount.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::groups::codec::state_record::encode_root;
@@ -26,7 +25,6 @@ use crate::groups::store::read::is_unreadable;
 use crate::groups::table::GroupTable;
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::groups::types::error::Result;
-use crate::util::yielding::yielding;
 use crate::wal::manager::ShrinkEpoch;
 use crate::wal::segment::SegmentReader;
 use crate::wal::segment_list::SegmentLayout;
@@ -86,23 +84,31 @@ pub struct GroupSpace {
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Account {
     pub(in crate::groups) segments: Vec<SegmentInfo>,
+    /// By ascending id.
     pub(in crate::groups) groups: Vec<GroupLive>,
-    /// The live bytes of the keys of no group, keyed as [`GroupLive::by_segment`].
-    pub(in crate::groups) log_keys: BTreeMap<usize, u64>,
+    /// The live bytes of the keys of no group, as in [`GroupLive::by_segment`].
+    pub(in crate::groups) log_keys: Vec<Share>,
 }
 
 /// The live bytes of one group.
 #[derive(Debug)]
 pub(in crate::groups) struct GroupLive {
     pub(in crate::groups) group: Arc<SharedGroup>,
-    /// The live bytes in each segment, keyed by index into `Account::segments`. Higher keys stand
-    /// for segments without a durable block.
-    pub(in crate::groups) by_segment: BTreeMap<usize, u64>,
+    /// One share for each segment that has records of the group, ascending.
+    pub(in crate::groups) by_segment: Vec<Share>,
+}
+
+/// Live bytes in one segment.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Share {
+    /// An index into `Account::segments`. Higher ones stand for segments without a durable block.
+    pub(in crate::groups) segment: usize,
+    pub(in crate::groups) bytes: u64,
 }
 
 impl GroupLive {
     pub(in crate::groups) fn bytes(&self) -> u64 {
-        self.by_segment.values().sum()
+        self.by_segment.iter().map(|share| share.bytes).sum()
     }
 }
 
@@ -193,13 +199,19 @@ impl<'a> Sizes<'a> {
     }
 
     /// Sums the sizes of records by the number of their segment.
-    fn by_segment(&self, pieces: Vec<(Lsn, u64)>) -> BTreeMap<usize, u64> {
-        let mut by_segment = BTreeMap::new();
-        for (lsn, bytes) in pieces {
-            let n = self.bounds.partition_point(|bound| *bound <= lsn).saturating_sub(1);
-            *by_segment.entry(n).or_insert(0) += bytes;
-        }
-        by_segment
+    fn by_segment(&self, pieces: Vec<(Lsn, u64)>) -> Vec<Share> {
+        let segment_of = |lsn| self.bounds.partition_point(|bound| *bound <= lsn).saturating_sub(1);
+        let share = |(lsn, bytes)| Share { segment: segment_of(lsn), bytes };
+        let mut shares: Vec<Share> = pieces.into_iter().map(share).collect();
+        shares.sort_unstable_by_key(|share| share.segment);
+        shares.dedup_by(|next, kept| {
+            let is_same = next.segment == kept.segment;
+            if is_same {
+                kept.bytes += next.bytes;
+            }
+            is_same
+        });
+        shares
     }
 
     fn of_record(&mut self, lsn: Lsn) -> crate::Result<u64> {
@@ -223,10 +235,10 @@ impl<'a> Sizes<'a> {
 /// Computes the live bytes of a log. Its groups are visited one at a time, so the result is exact
 /// only without concurrent writes.
 pub(in crate::groups) fn account(wal: &Wal, table: &GroupTable, accuracy: Accuracy) -> Result<Account> {
-    let groups = table.all();
+    let groups = table.scan();
     let mut sizes = Sizes::of(wal);
-    let mut live = Vec::with_capacity(groups.len());
-    for group in yielding(groups) {
+    let mut live = Vec::new();
+    for group in groups {
         let Some(pieces) = sizes.of_group(&group, accuracy)? else { continue };
         live.push(GroupLive { group, by_segment: sizes.by_segment(pieces) });
     }
@@ -254,24 +266,24 @@ pub(in crate::groups) fn estimate_live_bytes(wal: &Wal, table: &GroupTable) -> u
         let state = contents.record.map_or(0, |record| u64::from(record.bytes));
         entries + keys + state
     };
-    yielding(table.all()).map(|group| of_group(&group)).sum::<u64>() + of_group(table.log_keys())
+    table.scan().map(|group| of_group(&group)).sum::<u64>() + of_group(table.log_keys())
 }
 
 impl Account {
     /// The live bytes by segment of each group, and of the keys of no group.
-    fn shares(&self) -> impl Iterator<Item = &BTreeMap<usize, u64>> {
-        self.groups.iter().map(|group| &group.by_segment).chain([&self.log_keys])
+    fn shares(&self) -> impl Iterator<Item = &Share> {
+        self.groups.iter().flat_map(|group| &group.by_segment).chain(&self.log_keys)
     }
 
     pub(in crate::groups) fn live_bytes(&self) -> u64 {
-        self.shares().flat_map(BTreeMap::values).sum()
+        self.shares().map(|share| share.bytes).sum()
     }
 
     /// The live bytes of each segment in `segments`.
     pub(in crate::groups) fn live_by_segment(&self) -> Vec<u64> {
         let mut live = vec![0; self.segments.len()];
-        for (n, bytes) in self.shares().flatten() {
-            if let Some(sum) = live.get_mut(*n) {
+        for Share { segment, bytes } in self.shares() {
+            if let Some(sum) = live.get_mut(*segment) {
                 *sum += bytes;
             }
         }
@@ -280,7 +292,7 @@ impl Account {
 
     /// The groups with live bytes in segment number `n`, most first.
     pub(in crate::groups) fn holders(&self, n: usize) -> Vec<(&Arc<SharedGroup>, u64)> {
-        let held = |group: &GroupLive| group.by_segment.get(&n).copied();
+        let held = |group: &GroupLive| Some(group.by_segment.iter().find(|it| it.segment == n)?.bytes);
         let mut holders: Vec<_> =
             self.groups.iter().filter_map(|live| Some((&live.group, held(live)?))).collect();
         sort_most_first(&mut holders);
@@ -291,8 +303,8 @@ impl Account {
     pub(in crate::groups) fn holders_by_segment(&self) -> Vec<Vec<&Arc<SharedGroup>>> {
         let mut by_segment = vec![Vec::new(); self.segments.len()];
         for live in &self.groups {
-            for (n, bytes) in &live.by_segment {
-                if let Some(holders) = by_segment.get_mut(*n) {
+            for Share { segment, bytes } in &live.by_segment {
+                if let Some(holders) = by_segment.get_mut(*segment) {
                     holders.push((&live.group, *bytes));
                 }
             }
@@ -307,7 +319,11 @@ impl Account {
         let of = |live: &GroupLive| GroupSpace {
             group: live.group.id,
             live_bytes: live.bytes(),
-            pins: live.by_segment.iter().filter_map(|(n, bytes)| Some((id(*n)?, *bytes))).collect(),
+            pins: live
+                .by_segment
+                .iter()
+                .filter_map(|share| Some((id(share.segment)?, share.bytes)))
+                .collect(),
         };
         let mut groups: Vec<GroupSpace> =
             self.groups.iter().filter(|group| group.bytes() > limit).map(of).collect();
@@ -328,15 +344,17 @@ impl Account {
         let groups = self.groups_above(0);
         let disk_bytes = disk_bytes(&self.segments);
         let live_bytes = self.live_bytes();
-        let pending = self.shares().flat_map(|share| share.range(segments.len()..));
-        let pending_bytes = pending.map(|(_, bytes)| bytes).sum();
+        let pending = self.shares().filter(|share| share.segment >= segments.len());
+        let pending_bytes = pending.map(|share| share.bytes).sum();
         let unfreed = wal.unfreed_segments();
         Space { segments, groups, disk_bytes, live_bytes, pending_bytes, unfreed }
     }
 }
 
+/// Groups of equal size keep their order, which is that of their ids. Reading an id from its group
+/// would be a cache miss in each comparison.
 fn sort_most_first(holders: &mut [(&Arc<SharedGroup>, u64)]) {
-    holders.sort_unstable_by_key(|(group, bytes)| (std::cmp::Reverse(*bytes), group.id));
+    holders.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
 }
 
 /// The bytes of segments that a pass over the log should put between two releases. A release visits

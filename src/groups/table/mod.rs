@@ -233,7 +233,7 @@ impl GroupTable {
     pub(in crate::groups) fn list_unreadable(&self, others: Option<StreamRange>) {
         const MAX_RANGES: usize = 100;
         let mut ranges = Vec::from_iter(others);
-        for group in yielding(self.all()) {
+        for group in self.scan() {
             for TombstoneRecord { index, .. } in group.contents.read().live_tombstones() {
                 StreamRange::extend(&mut ranges, group.id, index);
             }
@@ -351,6 +351,23 @@ impl GroupTable {
         let mut all: Vec<_> = self.by_id.read().iter().map(|(id, group)| (*id, Arc::clone(group))).collect();
         all.sort_unstable_by_key(|(id, _)| *id);
         all.into_iter().map(|(_, group)| group).collect()
+    }
+
+    /// All groups by ascending id, for a pass in the background. It yields the CPU to commits, and
+    /// prefetches the groups, because thousands of them do not stay in the CPU's cache.
+    pub(in crate::groups) fn scan(&self) -> impl Iterator<Item = Arc<SharedGroup>> + use<> {
+        /// The distance for a group's runs. The group has their address, so it comes twice as early.
+        const AHEAD: usize = 4;
+        let mut rest = self.all().into_iter();
+        yielding(std::iter::from_fn(move || {
+            if let Some(group) = rest.as_slice().get(2 * AHEAD) {
+                SharedGroup::prefetch(Arc::as_ptr(group).addr());
+            }
+            if let Some(contents) = rest.as_slice().get(AHEAD).and_then(|group| group.contents.try_read()) {
+                contents.positions.prefetch_runs();
+            }
+            rest.next()
+        }))
     }
 
     /// Calls `look` on each group, by ascending id, and collects the results.
