@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -23,8 +24,24 @@ pub(crate) struct Uncached {
     file: Arc<dyn File>,
     len: u64,
     pace: Pace,
-    /// The offset and bytes of the last read from the device.
-    window: Mutex<(u64, Vec<u8>)>,
+    window: Mutex<Window>,
+}
+
+/// The last read from the device.
+#[derive(Default)]
+struct Window {
+    offset: u64,
+    memory: Vec<u8>,
+    /// The part of `memory` that holds the file's bytes from `offset` on.
+    filled: Range<usize>,
+}
+
+impl Window {
+    /// The bytes from this offset of the file on, if the window has any.
+    fn bytes_at(&self, offset: u64) -> Option<&[u8]> {
+        let skipped = in_memory(offset.checked_sub(self.offset)?);
+        self.memory.get(self.filled.clone())?.get(skipped..).filter(|bytes| !bytes.is_empty())
+    }
 }
 
 impl fmt::Debug for Uncached {
@@ -40,13 +57,17 @@ impl Uncached {
         Ok(Arc::new(Uncached { len: file.len()?, file, pace: Arc::clone(pace), window: Mutex::default() }))
     }
 
-    fn fetch(&self, offset: u64, len: usize) -> io::Result<(u64, Vec<u8>)> {
+    fn fetch(&self, window: &mut Window, offset: u64, len: usize) -> io::Result<()> {
+        // A failed read may have overwritten a part of the memory.
+        window.filled = 0..0;
         (self.pace)(len as u64)?;
-        let mut memory = vec![0; len + ALIGN];
-        let skip = memory.as_ptr().align_offset(ALIGN);
-        let buf = memory.get_mut(skip..skip + len).ok_or(io::ErrorKind::OutOfMemory)?;
+        window.memory.resize(WINDOW + ALIGN, 0);
+        let skip = window.memory.as_ptr().align_offset(ALIGN);
+        let buf = window.memory.get_mut(skip..skip + len).ok_or(io::ErrorKind::OutOfMemory)?;
         let read = read_direct(&*self.file, buf, offset).unwrap_or_else(|| self.file.read_at(buf, offset))?;
-        Ok((offset, buf.get(..read).unwrap_or_default().to_vec()))
+        window.offset = offset;
+        window.filled = skip..skip + read;
+        Ok(())
     }
 }
 
@@ -73,16 +94,16 @@ impl File for Uncached {
             return Ok(0);
         }
         let mut window = self.window.lock();
-        if !(window.0..window.0 + window.1.len() as u64).contains(&offset) {
+        if window.bytes_at(offset).is_none() {
             // If reading a whole `WINDOW` fails, retry with one page: a bad sector must fail only
             // the reads of its own page.
             let start = offset - offset % ALIGN as u64;
-            *window = self.fetch(start, WINDOW).or_else(|_| self.fetch(start, ALIGN))?;
+            self.fetch(&mut window, start, WINDOW).or_else(|_| self.fetch(&mut window, start, ALIGN))?;
         }
-        match window.1.get(in_memory(offset - window.0)..) {
-            Some(mut bytes) if !bytes.is_empty() => io::Read::read(&mut bytes, buf),
+        match window.bytes_at(offset) {
+            Some(mut bytes) => io::Read::read(&mut bytes, buf),
             // The read from the device was short.
-            _ => self.file.read_at(buf, offset),
+            None => self.file.read_at(buf, offset),
         }
     }
 

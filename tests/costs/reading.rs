@@ -9,6 +9,7 @@ use seawall::groups::{EntryKind, GroupOptions};
 use seawall::io::sim::{Rng, SimDisk};
 use seawall::io::{Disk, File};
 use seawall::{Compression, LogView, Lsn, Options};
+use seawall_test_support::counting_allocator::allocated_in_total;
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor};
 
 use crate::{ALONE, Meter};
@@ -130,6 +131,25 @@ fn a_scrub_reads_compressed_blocks_once() {
         assert!(report.problems.is_empty());
         assert!((3_000_000..5_000_000).contains(&report.bytes), "{report:?}");
     }
+}
+
+#[test]
+fn a_scrub_reuses_its_buffer() {
+    let _alone = ALONE.lock();
+    let dir = tempfile::tempdir().unwrap();
+    let wal = Options::new().threads(false).compression(Compression::Never);
+    let log = GroupOptions::new().wal(wal).open(dir.path()).unwrap();
+    let group = log.create_group(1, None).unwrap();
+    for _ in 0..30 {
+        group.append(&vec![[7; 1000]; 200]).unwrap().1.wait().unwrap();
+    }
+    let before = allocated_in_total();
+    let report = log.scrub().unwrap();
+    let allocated = allocated_in_total() - before;
+    println!("allocated {allocated} bytes to scrub {}", report.bytes);
+    assert!(report.problems.is_empty() && report.bytes > 6_000_000, "{report:?}");
+    // Each record is copied once.
+    assert!(allocated < 2 * report.bytes, "{allocated} bytes for {report:?}");
 }
 
 #[test]
