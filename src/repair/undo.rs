@@ -32,6 +32,8 @@ pub struct Undone {
     pub restored: Vec<String>,
     /// The newer files that were removed.
     pub removed: Vec<String>,
+    /// Whether the log had been written to since the repair. Those writes are lost.
+    pub discarded_writes: bool,
 }
 
 /// Restores the files that [`Plan::apply`](super::Plan::apply) saved in `undo_dir`, and removes
@@ -71,7 +73,7 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
     }
     let lost_groups = if discards_writes { groups_at_risk(disk, undo_dir)? } else { None };
     History::mark_rewound_if_tracked(&*dirs.at(Side::Primary))?;
-    let mut done = Undone::default();
+    let mut done = Undone { discarded_writes: discards_writes, ..Undone::default() };
     // The identity goes last, so that an interruption cannot leave it beside the truncated log.
     let (identity, others): (Vec<_>, Vec<_>) =
         manifest.directories.iter().partition(|layer| **layer == replica_files::layer());

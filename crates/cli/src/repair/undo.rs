@@ -55,11 +55,11 @@ pub(super) fn undo(args: &Args, disk: &Arc<dyn Disk>, format: Format) -> Result<
     let undo_dir = open(&path)?;
     let has_replicas = has_replicas(&args.dir, disk);
     let earlier = earlier_undo_dir(&args.dir, &path);
-    let is_late = is_written_since(disk, &undo_dir)?;
     let done = match args.yes {
         true => undo_with(disk, &undo_dir, args.consent())?,
         false => Undone::default(),
     };
+    let is_late = if args.yes { done.discarded_writes } else { is_written_since(disk, &undo_dir)? };
     if format == Format::Json {
         say!(
             "{:#}",
@@ -96,9 +96,10 @@ pub(super) fn undo(args: &Args, disk: &Arc<dyn Disk>, format: Format) -> Result<
 
 /// Whether the log's groups are voting replicas. A half-repaired log may be unreadable.
 fn has_replicas(dir: &Path, disk: &Arc<dyn Disk>) -> bool {
-    let Ok(log) = LogView::open_damaged_on(disk).map(open_log_view::decoding) else {
-        return space_usage::files_of_raft(dir).is_some();
-    };
+    if space_usage::files_of_raft(dir).is_some() {
+        return true;
+    }
+    let Ok(log) = LogView::open_damaged_on(disk).map(open_log_view::decoding) else { return false };
     let kind = space_usage::kind(dir, &log);
     kind != Kind::Records && space_usage::are_replicas(kind, &log)
 }

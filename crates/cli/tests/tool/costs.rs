@@ -214,6 +214,21 @@ mod of_raft {
     }
 
     #[test]
+    fn an_undo_opens_one_view() {
+        let dir = tempfile::tempdir().unwrap();
+        let size = 8 << 20;
+        let wal = Options::new().first_segment_size(size).segment_size(size);
+        let log = RaftOptions::new().first_start(true).node_id(1).wal(wal).open(dir.path()).unwrap();
+        log.create_group(1, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
+        log.close().unwrap();
+        drop(log);
+        std::fs::write(dir.path().join("superblock"), [0xff; 8192]).unwrap();
+        Reads::of_command(&["repair", dir.path().to_str().unwrap(), "--yes", "--accept-loss"]);
+        // The undo also checks its copy of the segment, and restores it.
+        check_passes(dir.path(), size, &[], &[("repair --undo", 1.5), ("repair --undo --yes", 3.5)]);
+    }
+
+    #[test]
     fn a_rewrite_does_not_read_group_by_group() {
         let dir = tempfile::tempdir().unwrap();
         let bytes = raft_log(dir.path());
