@@ -76,6 +76,12 @@ pub(crate) const LIVENESS: Reason = Reason {
     steps: HEADERS.steps,
 };
 
+pub(crate) const RECORD_CHECKS: Reason = Reason {
+    name: "record checks",
+    why: "A backup verifies each record before it copies the bytes, so that it never preserves corruption.",
+    steps: |run| vec![Read(run.records)],
+};
+
 pub(crate) const DECRYPTION: Reason = Reason {
     name: "decryption",
     why: "Checksums are verified without a key, and then a second pass shows that each record decrypts.",

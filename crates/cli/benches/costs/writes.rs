@@ -11,7 +11,9 @@ use crate::baseline::Step::{self, Commit, Files, Index, KeepValues, Read, Scan, 
 use crate::logs::Interface::{self, Async, Blocking};
 use crate::logs::{BATCH, Layer, Log, MESSAGES, payload, scattered, with_groups};
 use crate::offline::view_job;
-use crate::reasons::{HAND_OFF, NEW_SEGMENTS, NEXT_SEGMENT, PREALLOCATION, SEARCH, SOME_PREALLOCATION};
+use crate::reasons::{
+    HAND_OFF, NEW_SEGMENTS, NEXT_SEGMENT, PREALLOCATION, RECORD_CHECKS, SEARCH, SOME_PREALLOCATION,
+};
 use crate::report::Outcome;
 use crate::run::{ALL, Case, GROUPED, MANY, Run, case, copy_durably};
 
@@ -149,7 +151,8 @@ pub(crate) const CASES: &[Case] = &[
             Layer::Plain => log.wal().backup(to, |_| Ok(())).unwrap(),
             _ => with_groups!(log, |log| log.backup(to).unwrap()),
         })
-    }),
+    })
+    .needs(&[RECORD_CHECKS]),
 ];
 
 /// An open also creates a file to write to.
