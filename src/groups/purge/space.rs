@@ -354,6 +354,7 @@ impl Account {
 /// Groups of equal size keep their order, which is that of their ids. Reading an id from its group
 /// would be a cache miss in each comparison.
 fn sort_most_first(holders: &mut [(&Arc<SharedGroup>, u64)]) {
+    debug_assert!(holders.is_sorted_by_key(|(group, _)| group.id));
     holders.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
 }
 

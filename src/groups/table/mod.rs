@@ -356,7 +356,8 @@ impl GroupTable {
     /// All groups by ascending id, for a pass in the background. It yields the CPU to commits, and
     /// prefetches the groups, because thousands of them do not stay in the CPU's cache.
     pub(in crate::groups) fn scan(&self) -> impl Iterator<Item = Arc<SharedGroup>> + use<> {
-        /// The distance for a group's runs. The group has their address, so it comes twice as early.
+        /// Runs are prefetched this many groups ahead. A group holds the address of its runs, so it
+        /// is prefetched twice as far ahead.
         const AHEAD: usize = 4;
         let mut rest = self.all().into_iter();
         yielding(std::iter::from_fn(move || {

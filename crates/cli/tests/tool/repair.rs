@@ -102,7 +102,9 @@ fn a_plain_log_is_truncated_appended_to_and_restored() {
     let written = contents(dir.path());
     assert_eq!(seawall(&["repair", &at, "--undo", "--yes"]).status.code(), Some(2));
     assert!(contents(dir.path()) == written && written != before);
-    assert_eq!(seawall(&["repair", &at, "--undo", "--yes", "--accept-loss"]).status.code(), Some(0));
+    let undone = seawall(&["repair", &at, "--undo", "--yes", "--accept-loss"]);
+    assert_eq!(undone.status.code(), Some(0), "{}", text(&undone));
+    assert!(text(&undone).contains("the undo discards what was written"), "{}", text(&undone));
     let mut after = contents(dir.path());
     after.insert("reserve".to_owned(), before["reserve"].clone());
     assert!(after == before, "{:?} {:?}", after.keys(), before.keys());
