@@ -304,7 +304,10 @@ impl LoopDriver {
         if !is_stored || (applied != hard.commit && !is_leaving) {
             self.complain(Kind::BrokenPromise, format!("the loop is idle, but the log has {stored:?}"));
         }
-        self.check_no_request_is_overdue();
+        // No checkpoint is possible below the stored change of the members.
+        if !is_leaving {
+            self.check_no_request_is_overdue();
+        }
     }
 
     fn take_handout(&mut self) -> Handout {
