@@ -18,7 +18,8 @@
 //! [`Partitions::init_new`](crate::Partitions::init_new) asks only the voters, and reserves a
 //! majority at least. The leader registers the others when they return. If the coordinator cannot
 //! be reached, or says that its disk has stalled, the next voter *takes over*: it reserves the same
-//! empty replicas, and writes first entries of its own.
+//! empty replicas, and writes first entries of its own. Those replicas vote for it even if the
+//! first coordinator still sends them heartbeats.
 //!
 //! Invariants:
 //!

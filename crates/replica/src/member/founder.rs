@@ -1,6 +1,7 @@
 //! A member's part in the founding of its group: see [`init`](crate::init).
 
 use seawall::raft::OutgoingSnapshot;
+use seawall::raft::raft::CAMPAIGN_TRANSFER;
 use seawall::raft::raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
@@ -84,6 +85,15 @@ impl Member {
         if self.node.in_flight() == 0 {
             self.restart_at = Some(self.now);
             self.restart_node();
+        }
+    }
+
+    /// Lets a vote request of a coordinator that has taken over pass Raft's lease, as that of a
+    /// leadership transfer does. The first coordinator may be unable to send its snapshot, and its
+    /// heartbeats would renew the lease for as long as its disk hangs. No read relies on the lease.
+    pub(super) fn waive_lease_for_coordinator(&self, request: &mut Message) {
+        if self.identity.is_reserved_by(request.from, self.raft_facts()) {
+            request.context = CAMPAIGN_TRANSFER.into();
         }
     }
 

@@ -544,7 +544,7 @@ impl Member {
         }
     }
 
-    fn step(&mut self, message: Message) {
+    fn step(&mut self, mut message: Message) {
         let kind = message.get_msg_type();
         let term = message.term;
         // A read request keeps its original sender when it is forwarded, and any replica of a
@@ -554,6 +554,9 @@ impl Member {
             MessageType::MsgReadIndex | MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
         ) {
             self.liveness.record_message(message.from, self.now);
+        }
+        if matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote) {
+            self.waive_lease_for_coordinator(&mut message);
         }
         if kind == MessageType::MsgAppendResponse {
             self.outbox.record_response(&message);

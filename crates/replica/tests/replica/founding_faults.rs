@@ -65,11 +65,29 @@ async fn a_stream_survives_its_coordinator_after_the_first_snapshot() {
     assert_eq!(caller.get(GROUP).unwrap().stream().append(&["first"]).await.unwrap(), 0..1);
 }
 
-/// The coordinator cannot save its first snapshot. Its log has no pending write, so only the
-/// preallocation of a segment shows the stall.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_takes_over_from_a_coordinator_whose_disk_creates_no_files() {
+    take_over_without_files(Duration::ZERO, Duration::ZERO).await;
+}
+
+/// The coordinator's heartbeats reach the third voter between its successor's reservation and vote
+/// requests.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_distant_voter_takes_over_from_a_coordinator_that_still_sends_heartbeats() {
+    take_over_without_files(Duration::from_millis(150), Duration::ZERO).await;
+}
+
+/// The coordinator is elected again meanwhile, and the successor's log has grown.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_takes_over_again_after_an_outage_as_the_first_leader() {
+    take_over_without_files(Duration::from_millis(150), Duration::from_secs(3)).await;
+}
+
+/// The coordinator cannot save its first snapshot. Its log has no pending write, so only the
+/// preallocation of a segment shows the stall. The successor's outage begins with its election.
+async fn take_over_without_files(latency_of_successor: Duration, outage: Duration) {
     let cluster = planned(3);
+    cluster.mesh.set_latency(&address(2), latency_of_successor);
     let hosts = gated_hosts(&cluster).await;
     // Hosts connect on demand, and a founding leaves out one that is late: a second fault.
     for GatedHost { host, .. } in &hosts {
@@ -84,7 +102,21 @@ async fn a_voter_takes_over_from_a_coordinator_whose_disk_creates_no_files() {
         filler.append(&[[0; 4000]]).await.unwrap();
         sleep(Duration::from_millis(5)).await;
     }
-    let founded = hosts[2].partitions.init_new(GROUP, 1..=3).await;
+    let cut_off = async {
+        if !outage.is_zero() {
+            while !hosts[1].partitions.get(GROUP).is_some_and(|it| it.is_leader()) {
+                sleep(Duration::from_millis(2)).await;
+            }
+            cluster.mesh.cut(&address(2));
+            sleep(outage).await;
+            cluster.mesh.heal();
+        }
+        std::future::pending().await
+    };
+    let founded = tokio::select! {
+        founded = hosts[2].partitions.init_new(GROUP, 1..=3) => founded,
+        () = cut_off => unreachable!(),
+    };
     gate.open();
     founded.unwrap();
     assert_eq!(hosts[2].partitions.get(GROUP).unwrap().stream().append(&["first"]).await.unwrap(), 0..1);

@@ -4,7 +4,7 @@
 //! may take over, and write a second founding that names the same empty replicas. The header of
 //! [`init`](crate::init) explains why at most one of them stops being tentative.
 
-use super::{Action, Identity, StepContext};
+use super::{Action, Identity, RaftFacts, StepContext};
 use crate::identity::record::{ReplicaRecord, Standing};
 use crate::identity::reservation::ReservationKey;
 use crate::wire::stamp::Stamp;
@@ -18,6 +18,12 @@ impl Identity {
     pub(crate) fn is_tentative(&self, applied: u64) -> bool {
         let registry = self.credentials.registry.as_ref();
         applied <= FIRST_ENTRIES && registry.is_some_and(|registry| registry.index() == FIRST_ENTRIES)
+    }
+
+    /// Whether the replica is still empty, and this coordinator is the last that has reserved it.
+    pub(crate) fn is_reserved_by(&self, coordinator: u64, raft: RaftFacts) -> bool {
+        let Standing::Founding { key } = self.record.standing else { return false };
+        ReservationKey::from_stored(key).is_held_by(coordinator) && self.is_unused(raft)
     }
 
     /// Gives the replica an id that only foundings with this key, or one that shares it, can name.
