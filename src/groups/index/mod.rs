@@ -284,8 +284,8 @@ impl Positions {
         self.last.as_ref()?.address_of_next()
     }
 
-    /// Prefetches about as many runs as a quiet group has in a log of a few segments. Their number
-    /// is stored with them, so reading it would wait for the memory.
+    /// Prefetches a fixed number of runs, about as many as a quiet group has in a log of a few
+    /// segments. The list stores its length beside the runs, so reading it would be a cache miss.
     pub(super) fn prefetch_runs(&self) {
         const RUNS: usize = 8;
         let start = self.earlier.as_ptr().addr();

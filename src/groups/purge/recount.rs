@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use super::space::{Account, GroupLive, Share};
+use super::space::{Account, GroupLive, LiveInSegment};
 use crate::groups::codec::Kind;
 use crate::groups::codec::key_record::KeyKind;
 use crate::groups::store::Store;
@@ -63,8 +63,8 @@ pub(in crate::groups) fn recount(store: &Store) -> Result<Account> {
     Ok(Account { segments, groups, log_keys: shares(log_keys) })
 }
 
-fn shares(by_segment: BTreeMap<usize, u64>) -> Vec<Share> {
-    by_segment.into_iter().map(|(segment, bytes)| Share { segment, bytes }).collect()
+fn shares(by_segment: BTreeMap<usize, u64>) -> Vec<LiveInSegment> {
+    by_segment.into_iter().map(|(segment, bytes)| LiveInSegment { segment, bytes }).collect()
 }
 
 /// Takes a snapshot of all groups at one LSN, and waits until that LSN is durable.

@@ -84,23 +84,23 @@ pub struct GroupSpace {
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Account {
     pub(in crate::groups) segments: Vec<SegmentInfo>,
-    /// By ascending id.
+    /// The groups, by ascending id.
     pub(in crate::groups) groups: Vec<GroupLive>,
     /// The live bytes of the keys of no group, as in [`GroupLive::by_segment`].
-    pub(in crate::groups) log_keys: Vec<Share>,
+    pub(in crate::groups) log_keys: Vec<LiveInSegment>,
 }
 
 /// The live bytes of one group.
 #[derive(Debug)]
 pub(in crate::groups) struct GroupLive {
     pub(in crate::groups) group: Arc<SharedGroup>,
-    /// One share for each segment that has records of the group, ascending.
-    pub(in crate::groups) by_segment: Vec<Share>,
+    /// The segments that have records of the group, in ascending order.
+    pub(in crate::groups) by_segment: Vec<LiveInSegment>,
 }
 
-/// Live bytes in one segment.
+/// The live bytes of one group, or of the keys of no group, in one segment.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::groups) struct Share {
+pub(in crate::groups) struct LiveInSegment {
     /// An index into `Account::segments`. Higher ones stand for segments without a durable block.
     pub(in crate::groups) segment: usize,
     pub(in crate::groups) bytes: u64,
@@ -199,10 +199,10 @@ impl<'a> Sizes<'a> {
     }
 
     /// Sums the sizes of records by the number of their segment.
-    fn by_segment(&self, pieces: Vec<(Lsn, u64)>) -> Vec<Share> {
+    fn by_segment(&self, pieces: Vec<(Lsn, u64)>) -> Vec<LiveInSegment> {
         let segment_of = |lsn| self.bounds.partition_point(|bound| *bound <= lsn).saturating_sub(1);
-        let share = |(lsn, bytes)| Share { segment: segment_of(lsn), bytes };
-        let mut shares: Vec<Share> = pieces.into_iter().map(share).collect();
+        let share = |(lsn, bytes)| LiveInSegment { segment: segment_of(lsn), bytes };
+        let mut shares: Vec<LiveInSegment> = pieces.into_iter().map(share).collect();
         shares.sort_unstable_by_key(|share| share.segment);
         shares.dedup_by(|next, kept| {
             let is_same = next.segment == kept.segment;
@@ -271,7 +271,7 @@ pub(in crate::groups) fn estimate_live_bytes(wal: &Wal, table: &GroupTable) -> u
 
 impl Account {
     /// The live bytes by segment of each group, and of the keys of no group.
-    fn shares(&self) -> impl Iterator<Item = &Share> {
+    fn shares(&self) -> impl Iterator<Item = &LiveInSegment> {
         self.groups.iter().flat_map(|group| &group.by_segment).chain(&self.log_keys)
     }
 
@@ -282,7 +282,7 @@ impl Account {
     /// The live bytes of each segment in `segments`.
     pub(in crate::groups) fn live_by_segment(&self) -> Vec<u64> {
         let mut live = vec![0; self.segments.len()];
-        for Share { segment, bytes } in self.shares() {
+        for LiveInSegment { segment, bytes } in self.shares() {
             if let Some(sum) = live.get_mut(*segment) {
                 *sum += bytes;
             }
@@ -303,7 +303,7 @@ impl Account {
     pub(in crate::groups) fn holders_by_segment(&self) -> Vec<Vec<&Arc<SharedGroup>>> {
         let mut by_segment = vec![Vec::new(); self.segments.len()];
         for live in &self.groups {
-            for Share { segment, bytes } in &live.by_segment {
+            for LiveInSegment { segment, bytes } in &live.by_segment {
                 if let Some(holders) = by_segment.get_mut(*segment) {
                     holders.push((&live.group, *bytes));
                 }

@@ -78,7 +78,7 @@ pub(crate) const LIVENESS: Reason = Reason {
 
 pub(crate) const RECORD_CHECKS: Reason = Reason {
     name: "record checks",
-    why: "A backup verifies each record before it copies the bytes, so that it never preserves corruption.",
+    why: "A backup verifies each record before it copies the bytes, so that it fails if a needed one is corrupt.",
     steps: |run| vec![Read(run.records)],
 };
 

@@ -88,9 +88,12 @@ impl Member {
         }
     }
 
-    /// Lets a vote request of a coordinator that has taken over pass Raft's lease, as that of a
-    /// leadership transfer does. The first coordinator may be unable to send its snapshot, and its
-    /// heartbeats would renew the lease for as long as its disk hangs. No read relies on the lease.
+    /// Marks a vote request as that of a leadership transfer, if its sender has reserved this empty
+    /// replica. Raft then considers the request although it has recently heard from a leader.
+    ///
+    /// A takeover needs this. The first coordinator may be unable to send its snapshot, and its
+    /// heartbeats would renew the leader lease for as long as its disk hangs. Linearizable reads
+    /// are not affected, because each one asks a quorum (Raft's `ReadOnlyOption::Safe`).
     pub(super) fn waive_lease_for_coordinator(&self, request: &mut Message) {
         if self.identity.is_reserved_by(request.from, self.raft_facts()) {
             request.context = CAMPAIGN_TRANSFER.into();
