@@ -89,13 +89,16 @@ impl Member {
     }
 
     /// Marks a vote request as that of a leadership transfer, if its sender has reserved this empty
-    /// replica. Raft then considers the request although it has recently heard from a leader.
+    /// replica, and its founding is tentative. Raft then considers the request although it has
+    /// recently heard from a leader.
     ///
     /// A takeover needs this. The first coordinator may be unable to send its snapshot, and its
     /// heartbeats would renew the leader lease for as long as its disk hangs. Linearizable reads
     /// are not affected, because each one asks a quorum (Raft's `ReadOnlyOption::Safe`).
     pub(super) fn waive_lease_for_coordinator(&self, request: &mut Message) {
-        if self.identity.is_reserved_by(request.from, self.raft_facts()) {
+        // Later the lease must hold, because the coordinator may run on an old image of its disk.
+        let is_tentative = request.commit <= FIRST_ENTRIES;
+        if is_tentative && self.identity.is_reserved_by(request.from, self.raft_facts()) {
             request.context = CAMPAIGN_TRANSFER.into();
         }
     }

@@ -10,7 +10,7 @@ use seawall::raft::{RaftLog, RaftOptions};
 use seawall_replica::{Host, Partitions, StreamState};
 use seawall_test_support::gated_disk::{Gate, HangingDisk};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Cluster, GROUP, address};
 use crate::init::{LONG, planned};
@@ -120,6 +120,28 @@ async fn take_over_without_files(latency_of_successor: Duration, outage: Duratio
     gate.open();
     founded.unwrap();
     assert_eq!(hosts[2].partitions.get(GROUP).unwrap().stream().append(&["first"]).await.unwrap(), 0..1);
+}
+
+/// A coordinator that runs on an old image of its disk would lose acknowledged commands if the empty
+/// voter elected it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_the_founding_an_empty_voter_stays_with_its_leader() {
+    let cluster = planned(3);
+    let hosts = gated_hosts(&cluster).await;
+    for GatedHost { host, .. } in &hosts {
+        drop(host.locate(u64::MAX).await);
+    }
+    // The third voter cannot sync its first snapshot, so it stays empty and reserved.
+    hosts[2].gate.close("fsync", "00000000");
+    hosts[1].partitions.init_new(GROUP, 1..=3).await.unwrap();
+    let [coordinator, leader] = [0, 1].map(|number| hosts[number].partitions.get(GROUP).unwrap());
+    leader.transfer_leader(2).await.unwrap();
+    coordinator.stream().append(&["first"]).await.unwrap();
+    cluster.mesh.cut_between(&address(1), &address(2));
+    let mut view = coordinator.watch();
+    let elected = timeout(Duration::from_secs(6), view.wait_for(|view| view.leader == Some(1))).await.is_ok();
+    hosts[2].gate.open();
+    assert!(!elected, "the coordinator has deposed a leader that the voter still hears");
 }
 
 /// Runs a founding while a host's disk is so slow under load that it always has a write that is old

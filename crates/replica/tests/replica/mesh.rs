@@ -26,6 +26,8 @@ struct Links {
     listeners: BTreeMap<String, mpsc::UnboundedSender<DuplexStream>>,
     /// Partitioned addresses. Their connections stay open and deliver nothing.
     cut: BTreeSet<String>,
+    /// Pairs of addresses that are partitioned only from each other.
+    apart: BTreeSet<[String; 2]>,
     /// The one-way latency to and from these addresses.
     far: BTreeMap<String, Duration>,
     faults: Faults,
@@ -86,6 +88,10 @@ impl Mesh {
         self.0.lock().connect_time = time;
     }
 
+    pub fn cut_between(&self, a: &str, b: &str) {
+        self.0.lock().apart.extend([[a, b], [b, a]].map(|ends| ends.map(str::to_owned)));
+    }
+
     pub fn cut(&self, address: &str) {
         self.0.lock().cut.insert(address.to_owned());
     }
@@ -135,6 +141,7 @@ impl Mesh {
     pub fn heal(&self) {
         let mut links = self.0.lock();
         links.cut.clear();
+        links.apart.clear();
         links.faults = Faults::default();
     }
 
@@ -147,6 +154,7 @@ impl Mesh {
         let Faults { lost, repeated, late } = links.faults;
         match draw {
             _ if ends.iter().any(|end| links.cut.contains(end)) => Fate::Lost,
+            _ if links.apart.contains(ends) => Fate::Lost,
             draw if draw < lost => Fate::Lost,
             draw if draw < lost + repeated => Fate::Repeated,
             draw if draw < lost + repeated + late => Fate::Late,
