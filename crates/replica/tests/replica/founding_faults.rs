@@ -122,8 +122,8 @@ async fn take_over_without_files(latency_of_successor: Duration, outage: Duratio
     assert_eq!(hosts[2].partitions.get(GROUP).unwrap().stream().append(&["first"]).await.unwrap(), 0..1);
 }
 
-/// A coordinator that runs on an old image of its disk would lose acknowledged commands if the empty
-/// voter elected it.
+/// A coordinator that runs on an old image of its disk would lose acknowledged commands if the
+/// empty voter elected it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_the_founding_an_empty_voter_stays_with_its_leader() {
     let cluster = planned(3);
