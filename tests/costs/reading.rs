@@ -192,9 +192,12 @@ fn the_runs_of_a_tool_that_checkpoints_or_purges_leave_no_files() {
         wal.checkpoint(wal.append(b"one record").unwrap()).unwrap();
         wal.close().unwrap();
     };
-    // The group keeps all its entries, so the purge must relocate them.
+    // The group keeps all its entries, so the purge must relocate them. It does so once the files
+    // exceed two segments. Without threads, each footer has shortened its file by then, which is
+    // the case with the most files.
     let purge = |disk, run| {
-        let log = GroupOptions::new().open_on(disk).unwrap();
+        let wal = Options::new().segment_size(64 << 10).threads(false);
+        let log = GroupOptions::new().wal(wal).open_on(disk).unwrap();
         let group = if run == 0 { log.create_group(1, None).unwrap() } else { log.group(1).unwrap() };
         group.append(&[b"one entry"]).unwrap().1.wait().unwrap();
         log.purge().unwrap();
@@ -209,6 +212,7 @@ fn the_runs_of_a_tool_that_checkpoints_or_purges_leave_no_files() {
             disk.list().unwrap().len()
         };
         let files: Vec<usize> = (0..60).map(files_after).collect();
+        println!("{files:?}");
         assert!(files.iter().all(|count| *count <= 12), "{files:?}");
     }
 }
