@@ -33,19 +33,9 @@ mod log_reading {}
 #[doc = include_str!("../docs/log/streams.md")]
 mod log_streams {}
 
-#[cfg(feature = "sim")]
-#[doc = include_str!("../docs/log/testing.md")]
-mod log_testing {}
-
-#[doc = include_str!("../docs/log/writing.md")]
-mod log_writing {}
-
 #[cfg(feature = "encryption")]
 #[doc = include_str!("../docs/operate/encryption.md")]
 mod operate_encryption {}
-
-#[doc = include_str!("../docs/operate/backups.md")]
-mod operate_backups {}
 
 #[doc = include_str!("../docs/operate/erasing.md")]
 mod operate_erasing {}

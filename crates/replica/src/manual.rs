@@ -24,9 +24,6 @@ mod service_partitions {}
 #[doc = include_str!("../../../docs/service/reads.md")]
 mod service_reads {}
 
-#[doc = include_str!("../../../docs/service/state-machine.md")]
-mod service_state_machine {}
-
 #[doc = include_str!("../../../docs/service/streams.md")]
 mod service_streams {}
 

@@ -109,6 +109,7 @@ fn segment(
     // A file that cannot be opened now is tried again in the next pass.
     let file = wal.disk().open(cached.file_name(), Access::Read).and_then(|file| Uncached::open(file, pace));
     let segment = cached.through(file.ok()?).ok()?;
+    segment.enable_read_ahead();
     let problem = segment.verify().err()?;
     // A failed read proves corruption only if the scrubber has not been stopped and the segment has
     // not been released or shrunk, after which its file may have been recycled.

@@ -7,6 +7,7 @@ use std::io::{BufReader, BufWriter, Read as _, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
@@ -40,6 +41,10 @@ pub(crate) enum Step {
     ZeroFill(u64),
     /// Compresses this many bytes with LZ4, as the archive does.
     Compress(u64),
+    /// Decompresses this many bytes with LZ4.
+    Decompress(u64),
+    /// Appends a page and syncs it, again and again for this long.
+    SyncFor(Duration),
     /// Inserts this many keys into a `BTreeMap`.
     Index(u64),
     /// Keeps this many payloads in a `BTreeMap` under keys on the heap, and copies each out twice.
@@ -105,6 +110,8 @@ impl Baseline {
                     .step_by(PIECE)
                     .for_each(|_| drop(black_box(lz4_flex::block::compress(&self.piece))));
             }
+            Step::Decompress(bytes) => (0..bytes).step_by(PIECE).for_each(|_| self.decompress_piece()),
+            Step::SyncFor(time) => sync_for(time, dir),
             Step::Index(keys) => {
                 let mut index = BTreeMap::new();
                 for key in 0..keys {
@@ -203,6 +210,17 @@ fn store(bytes: u64, dir: &Path) {
         file.write_all(&buffer).unwrap();
     }
     file.sync_data().unwrap();
+}
+
+/// The pages are preallocated, as the log's are.
+fn sync_for(time: Duration, dir: &Path) {
+    let mut file = File::create(dir.join("synced")).unwrap();
+    fs2::FileExt::allocate(&file, 64 << 20).unwrap();
+    let start = Instant::now();
+    while start.elapsed() < time {
+        file.write_all(&[7; 4096]).unwrap();
+        file.sync_data().unwrap();
+    }
 }
 
 /// Encoding costs about as much as decoding, so half of the entries get both.

@@ -125,7 +125,7 @@ pub(crate) const CASES: &[Case] = &[
         let state = if run.groups == 0 { " --state-empty" } else { "" };
         on_archive(run, &restore_job(run), &format!("archive restore @ NEW{state}"))
     })
-    .needs(&[FOOTERS]),
+    .needs(&[SEARCH, FOOTERS]),
     case("seawall upgrade", "plain-compressed raft", |run| {
         let job = if run.groups == 0 { repair_job(run) } else { conversion_job(run) };
         command(run, &job, "upgrade @ NEW", &legacy_log(run))

@@ -13,7 +13,7 @@ use seawall::repair::{Choice, Plan};
 use seawall_archive::{Archiver, Directory, Moment};
 use seawall_test_support::raft::conf;
 
-use crate::baseline::Step::{self, Compress, Files, Index, Read, Scan, Seek};
+use crate::baseline::Step::{self, Compress, Decompress, Files, Index, Read, Scan, Seek};
 use crate::logs::{Interface, Layer, Log, payload, raft_options};
 use crate::raft_drivers::applied_log;
 use crate::reasons::{
@@ -127,9 +127,9 @@ pub(crate) fn verify_job(run: &Run<'_>) -> [Step; 2] {
     [Step::read_bytes(run.bytes), Index(if run.kind.has_many { run.records } else { 0 })]
 }
 
-/// Copies the log, and checks the records of the copy.
+/// Decompresses the archive's objects into a log, and checks its records.
 pub(crate) fn restore_job(run: &Run<'_>) -> Vec<Step> {
-    [&copy_job(run)[..], &[Read(run.records)]].concat()
+    [&copy_job(run)[..], &[Decompress(run.bytes), Read(run.records)]].concat()
 }
 
 /// A copy with 16 wrong bytes in the middle of the log's first segment.

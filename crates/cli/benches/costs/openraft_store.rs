@@ -12,7 +12,7 @@ use seawall_openraft::{GroupStore, Log, LogOptions};
 
 use crate::baseline::Step::{Commit, Index, Read, Seek, Serialize};
 use crate::logs::{BATCH, block_on, payload};
-use crate::reasons::{EARLY_SYNCS, HAND_OFF, HAND_OFF_FOR_EACH_GROUP, PREALLOCATION, SEARCH};
+use crate::reasons::{EARLY_SYNCS, HAND_OFF, HAND_OFF_FOR_EACH_GROUP, PREALLOCATION, ROUND_TRIP, SEARCH};
 use crate::run::{Case, Run, case};
 use crate::writes::{open_job, single_commits};
 
@@ -25,7 +25,7 @@ pub(crate) const CASES: &[Case] = &[
         let job = [Serialize(run.records), commit, Index(run.records)];
         run.measure(&job, || append(run, &log, &mut stores))
     })
-    .needs(&[PREALLOCATION, EARLY_SYNCS]),
+    .needs(&[PREALLOCATION, EARLY_SYNCS, ROUND_TRIP]),
     case("openraft: save votes", "raft", |run| {
         let (_log, mut stores) = open(run, &run.empty_dir());
         run.measure(&[single_commits(run)], || {

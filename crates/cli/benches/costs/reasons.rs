@@ -4,9 +4,8 @@
 //! shows the ratio with and without them.
 
 use crate::baseline::Step::{
-    self, Commit, Files, HandOff, Index, List, Prefault, Read, Scan, Store, ZeroFill,
+    self, Files, HandOff, Index, List, Prefault, Read, Scan, Serialize, Store, SyncFor, ZeroFill,
 };
-use crate::logs::BATCH;
 use crate::offline::{verify_job, view_job};
 use crate::run::Run;
 
@@ -132,7 +131,7 @@ pub(crate) const CHECK_FIRST: Reason = Reason {
 pub(crate) const FOOTERS: Reason = Reason {
     name: "footers",
     why: "An archive has no footers, so the restore opens the log, which replays all records and writes them.",
-    steps: |run| [verify_job(run), verify_job(run)].concat(),
+    steps: |run| [&verify_job(run)[..], &verify_job(run), &[Files(run.segments)]].concat(),
 };
 
 pub(crate) const KEYS_OF_RECORDS: Reason = Reason {
@@ -157,8 +156,8 @@ pub(crate) const ARCHIVE_CHECKS: Reason = Reason {
 /// For a case with a snapshot for every tenth group.
 pub(crate) const ARCHIVED_SNAPSHOTS: Reason = Reason {
     name: "archived snapshots",
-    why: "Each run compares the log's snapshots with the archive's.",
-    steps: |run| vec![Index(3 * SMALL_RUNS * run.groups / 10)],
+    why: "Each run asks every group for its snapshot, and compares those with the archive's.",
+    steps: |run| vec![Index(SMALL_RUNS * (run.groups + 3 * run.groups / 10))],
 };
 
 /// For a case that repeats a call with a sync.
@@ -173,6 +172,13 @@ pub(crate) const HAND_OFF_FOR_EACH_GROUP: Reason =
 
 pub(crate) const EARLY_SYNCS: Reason = Reason {
     name: "early syncs",
-    why: "Each call asks for its own sync, which begins at once, and not when the caller has made all its calls.",
-    steps: |run| vec![Commit { records: run.records / BATCH, syncs: run.records / BATCH }],
+    why: "Each call waits for a sync of its own, and cannot say that more calls follow. So one sync follows \
+          the other for as long as the job lasts.",
+    steps: |run| vec![SyncFor(run.job_time.get())],
+};
+
+pub(crate) const ROUND_TRIP: Reason = Reason {
+    name: "round trip",
+    why: "The store decodes each entry that it has encoded, and refuses one that it could not read back.",
+    steps: |run| vec![Serialize(run.records)],
 };

@@ -1,9 +1,10 @@
 //! Runs the cases, and gives each the logs that it asks for.
 
-use std::cell::{LazyCell, OnceCell, RefCell};
+use std::cell::{Cell, LazyCell, OnceCell, RefCell};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use seawall::Options;
 use seawall::io::{Disk, RealDisk};
@@ -47,6 +48,7 @@ impl Case {
     fn measure(&self, run: &Run<'_>) -> Measured {
         let once = || {
             let outcome = (self.run)(run);
+            run.job_time.set(Duration::from_micros(outcome.baseline.cpu_micros));
             let steps: Vec<Step> = self.reasons.iter().flat_map(|reason| (reason.steps)(run)).collect();
             let of_reasons = if steps.is_empty() { Cost::default() } else { run.baseline_of(&steps, || {}) };
             run.scratch.take();
@@ -118,6 +120,8 @@ pub(crate) struct Run<'a> {
     pub(crate) newest_bytes: u64,
     /// The rest of the newest segment.
     pub(crate) unwritten_bytes: u64,
+    /// The CPU time of the last case's baseline, for the steps of its reasons.
+    pub(crate) job_time: Cell<Duration>,
     probe: &'a Probe,
     baseline: &'a Baseline,
     shared: OnceCell<Log>,
@@ -145,7 +149,7 @@ impl<'a> Run<'a> {
         let newest = view.segments().last().unwrap();
         let newest_bytes = newest.used_bytes();
         let unwritten_bytes = newest.capacity().saturating_sub(newest_bytes);
-        let (shared, scratch) = Default::default();
+        let (job_time, shared, scratch) = Default::default();
         Run {
             kind,
             records,
@@ -154,6 +158,7 @@ impl<'a> Run<'a> {
             segments,
             newest_bytes,
             unwritten_bytes,
+            job_time,
             probe,
             baseline,
             shared,

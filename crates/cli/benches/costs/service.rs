@@ -59,7 +59,7 @@ pub(crate) const CASES: &[Case] = &[
         let cost = run.cost_of(restart).1;
         Outcome { cost, baseline: run.baseline_of(&job, || raft_in_memory(groups(run), proposals(run))) }
     })
-    .needs(&[SOME_PREALLOCATION]),
+    .needs(&[SOME_PREALLOCATION, EARLY_SYNCS]),
     case("host: append to streams, and read them", "raft", |run| {
         let service = Service::found(run, &run.empty_dir(), StreamState::new);
         let appends = run.records / 5 / MESSAGES;

@@ -181,6 +181,19 @@ mod of_raft {
     }
 
     #[test]
+    fn an_archive_is_restored_with_one_replay() {
+        let root = tempfile::tempdir().unwrap();
+        let [dir, archive, new] = ["log", "archive", "new"].map(|name| root.path().join(name));
+        let bytes = raft_log(&dir);
+        let store = std::sync::Arc::new(seawall_archive::Directory::open(&archive).unwrap());
+        seawall_archive::Archiver::new(&RaftOptions::new().open(&dir).unwrap(), store).save().unwrap();
+        let reads =
+            Reads::of_command(&["archive", "restore", archive.to_str().unwrap(), new.to_str().unwrap()]);
+        let passes = reads.bytes as f64 / bytes as f64;
+        assert!(passes < 4.0, "{passes:.2} passes");
+    }
+
+    #[test]
     fn plans_and_dumps_read_only_what_they_need() {
         let dir = tempfile::tempdir().unwrap();
         let bytes = raft_log(dir.path());
