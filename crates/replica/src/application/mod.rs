@@ -4,3 +4,4 @@ pub(crate) mod data;
 pub(crate) mod in_memory;
 pub(crate) mod snapshot_view;
 pub(crate) mod state_machine;
+mod undeclared;

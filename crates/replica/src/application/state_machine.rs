@@ -4,6 +4,7 @@ use std::io::{self, Read, Write};
 
 use crate::application::data::Data;
 use crate::application::snapshot_view::SnapshotView;
+use crate::application::undeclared::default_durable;
 
 /// The application's logic: a state that changes only through commands.
 ///
@@ -164,8 +165,10 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// A state machine that stores its state in a database returns itself here. After a restart it
     /// then resumes from its last transaction instead of the last snapshot.
+    ///
+    /// A host refuses to start a type that implements [`Durable`] and does not override this.
     fn durable(&mut self) -> Option<&mut dyn Durable> {
-        None
+        default_durable::<Self>()
     }
 
     /// The `StreamState` that this state machine is, or contains.

@@ -75,7 +75,7 @@ impl<M: StateMachine> ReplicatedState<M> {
     /// Recovers what a durable state machine has stored. [`ReplicatedState::restore`] completes the
     /// start.
     pub(crate) fn recover(group: u64, context: &Arc<Context>, mut machine: M) -> Result<Self, ApplyError> {
-        let stored = machine.durable().map(|durable| durable.position()).transpose()?;
+        let stored = catch_io(|| machine.durable().map(|durable| durable.position()).transpose())?;
         let parts = stored.as_ref().and_then(|stored| stored.as_deref()).map(StoredPosition::decode);
         let parts = parts.transpose().map_err(ApplyError::Position)?;
         let position = parts.as_ref().map(|parts| SystemState::from_position(parts.position));

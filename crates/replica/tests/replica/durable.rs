@@ -172,3 +172,50 @@ async fn a_database_that_restarts_often_still_saves_snapshots() {
     }
     assert!(snapshot.is_some_and(|(index, _)| index > 30), "{snapshot:?}");
 }
+
+/// A database that commits each statement by itself outside a transaction, as SQLite does. It lacks
+/// `StateMachine::durable`.
+struct Undeclared(Tables);
+
+impl StateMachine for Undeclared {
+    type Command = Note;
+    type Answer = u64;
+
+    fn apply(&mut self, command: Note) -> u64 {
+        self.0.lock().0.apply(command)
+    }
+
+    fn save(&self, to: &mut dyn Write) -> io::Result<()> {
+        self.0.lock().0.save(to)
+    }
+
+    fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        self.0.lock().0.load(from)
+    }
+}
+
+impl Durable for Undeclared {
+    fn position(&mut self) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.0.lock().1.clone())
+    }
+
+    fn begin(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn commit(&mut self, position: &[u8]) -> io::Result<()> {
+        self.0.lock().1 = Some(position.to_vec());
+        Ok(())
+    }
+}
+
+/// Taken for a state in memory, it would get all its commands again at each start.
+#[tokio::test(start_paused = true)]
+async fn a_database_that_does_not_override_durable_is_refused() {
+    let (host, _syncing) = host(&Mesh::default(), 1, &SimDisk::new()).await;
+    let refused = host.open(GROUP, Undeclared(Tables::default())).await.map(drop).unwrap_err();
+    assert!(refused.to_string().contains("override `StateMachine::durable`"), "{refused}");
+
+    let database = Database { tables: Tables::default(), journal: Journal::default() };
+    host.open(GROUP, database).await.unwrap();
+}
