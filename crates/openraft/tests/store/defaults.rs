@@ -159,3 +159,25 @@ async fn a_state_machine_that_is_ahead_of_the_log_starts_once_it_is_declared_dur
     start(&mut store, &mut machine).await.unwrap();
     assert_eq!(store.get_log_state().await.unwrap().last_purged_log_id, Some(id(2, 3, 6000)));
 }
+
+/// openraft gives a store no way to refuse one entry and continue.
+#[tokio::test]
+async fn an_oversized_command_stops_a_member_that_restarts_with_all_its_writes() {
+    let disk = killed_after_a_write(1, &[1]).await;
+    let node = Node::start(&disk, LogOptions::new()).await;
+    node.wait_until_it_leads().await;
+    node.member.client_write("acknowledged".to_owned()).await.unwrap();
+    let before = node.machine.data();
+
+    node.member.client_write("x".repeat(17 << 20)).await.unwrap_err();
+    let wait = node.member.wait(TIMEOUT);
+    let stopped = wait.metrics(|now| now.running_state.is_err(), "its stop").await.unwrap();
+    let why = stopped.running_state.unwrap_err().to_string();
+    assert!(why.contains("max_record_size"), "{why}");
+    node.log.close().await.unwrap();
+
+    let node = Node::start(&disk, LogOptions::new()).await;
+    node.wait_until_it_leads().await;
+    node.member.client_write("later".to_owned()).await.unwrap();
+    assert!(node.machine.data().starts_with(&before));
+}
