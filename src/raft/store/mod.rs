@@ -16,6 +16,7 @@
 //! | `storage`, `safe_storage` | `GroupStorage`, and a wrapper that keeps raft from panicking |
 //! | `intact_reads` | reads that stop at a corrupt entry, for a member that repairs itself |
 //! | `written_entries` | the entries that a driver keeps in memory until it applies them |
+//! | `entry_budget` | the limit on the applied entries of all `ReadyLoop`s together |
 //! | `reconcile_state_machine`, `async_fetch` | reconciling log and state machine at start; async entry reads |
 //! | `snapshot_sink`, `checkpoint` | saving a snapshot, alone or with its compaction |
 //! | `snapshot_serving`, `snapshot_receiver` | sending a snapshot, and receiving one |
@@ -29,6 +30,7 @@ pub(super) mod batch;
 pub(super) mod checkpoint;
 pub(super) mod codec;
 mod earlier_group;
+pub(super) mod entry_budget;
 pub(super) mod in_progress_file;
 pub(super) mod intact_reads;
 pub(super) mod keys;

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLockReadGuard};
 
 use super::async_fetch::Fetcher;
 use super::codec::state_fields;
+use super::entry_budget::EntryBudget;
 use super::member_id::{DeferredMemberIds, check_member};
 use super::options::RaftOptions;
 use super::snapshot::backup_lock::{FrozenReferences, References};
@@ -45,6 +46,7 @@ struct Files {
     /// The groups that currently have a driver. Once it has started, it shares the index of the
     /// last entry that it has handed out.
     driven: Mutex<HashMap<u64, Option<Arc<AtomicU64>>>>,
+    entry_budget: EntryBudget,
     postponed_keys: PostponedKeys,
     deferred_member_ids: DeferredMemberIds,
     providers: Providers,
@@ -150,6 +152,7 @@ impl RaftShared {
             snapshots,
             references,
             driven,
+            entry_budget: EntryBudget::default(),
             postponed_keys: PostponedKeys::default(),
             deferred_member_ids: DeferredMemberIds::default(),
             providers: options.providers(),
@@ -220,6 +223,10 @@ impl RaftShared {
     /// Whether more than one group has a driver.
     pub(crate) fn drives_many(&self) -> bool {
         self.files.driven.lock().len() > 1
+    }
+
+    pub(crate) fn entry_budget(&self) -> &EntryBudget {
+        &self.files.entry_budget
     }
 
     pub(super) fn postponed_keys(&self) -> &PostponedKeys {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use raft::eraftpb::{ConfChangeType, ConfState, MessageType};
 use raft::{Config, RawNode};
-use seawall::Options;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{Error, GroupHandler, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work};
+use seawall::{Compression, Options};
 use seawall_test_support::raft::checkpoint_batch::CheckpointBatch;
 use seawall_test_support::raft::{conf, snapshot};
 use seawall_test_support::raw_records;
@@ -200,4 +200,31 @@ fn a_crash_leaves_each_snapshot_of_a_batch_whole_or_absent() {
             assert!(found.is_none_or(|snapshot| &snapshot.data[..] == b"state"));
         }
     }
+}
+
+/// No group reaches its own interval of 16 MiB.
+#[test]
+fn by_default_all_groups_together_keep_a_gibibyte_of_entries() {
+    let wal = Options::new().compression(Compression::Always).threads(false);
+    let log = RaftOptions::new().first_start(true).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
+    let mut members = create_all(&log, 1, &conf(&[1]));
+    for member in &mut members {
+        member.lead();
+        // Only a group's first interval is shortened.
+        member.ready_loop.checkpoint(&member.raw, 1, b"state", 0).unwrap();
+        (0..6).for_each(|_| member.commit(&vec![0; 1 << 20]));
+    }
+    let kept = |member: &Member| {
+        let stored = member.storage().recovered();
+        stored.last_index + 1 - stored.first_index
+    };
+    // The early groups have become idle, and make way for the others at their next tick.
+    for member in &mut members {
+        member.raw.tick();
+        if !member.ready_loop.is_idle(&member.raw) {
+            member.run();
+        }
+    }
+    let mebibytes: u64 = members.iter().map(kept).sum();
+    assert!((512..=1024).contains(&mebibytes), "{mebibytes} MiB");
 }

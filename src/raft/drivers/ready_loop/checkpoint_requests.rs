@@ -7,6 +7,7 @@ use ::raft::{Raft, StateRole};
 
 use super::snapshots::outgoing::{probed_peers, waiting_for_snapshot};
 use super::writer::pending_writes::size_in_log;
+use crate::raft::store::entry_budget::BudgetShare;
 use crate::raft::{GroupStorage, Result, SafeStorage};
 
 /// The default number of bytes of entries between two checkpoints.
@@ -31,6 +32,8 @@ pub(super) struct CheckpointRequests {
     newest: u64,
     /// Bytes of the entries that were applied since then.
     bytes: u64,
+    /// The part of `bytes` above `snapshot_size`. `None` if the application has set the interval.
+    share: Option<BudgetShare>,
     /// The entries that the state machine applied before this start, and that `bytes` does not
     /// count yet. Otherwise a member that restarts often would never reach the interval.
     unmeasured: Range<u64>,
@@ -69,6 +72,7 @@ impl CheckpointRequests {
             snapshot_size: 0,
             newest,
             bytes: 0,
+            share: Some(storage.shared().entry_budget().share()),
             unmeasured: first..applied + 1,
             is_staggered: newest == 0,
             sixty_fourths: 1 + (storage.id().wrapping_mul(GOLDEN_RATIO) >> 58),
@@ -85,6 +89,7 @@ impl CheckpointRequests {
 
     pub(super) fn set_interval(&mut self, bytes: u64) {
         self.interval = bytes;
+        self.share = None;
     }
 
     /// The bytes of entries between two checkpoints.
@@ -95,6 +100,19 @@ impl CheckpointRequests {
     /// Counts bytes of applied entries.
     pub(super) fn count(&mut self, bytes: u64) {
         self.bytes += bytes;
+        self.update_share();
+    }
+
+    fn update_share(&mut self) {
+        if let Some(share) = &mut self.share {
+            share.set(self.bytes.saturating_sub(self.snapshot_size));
+        }
+    }
+
+    /// Whether the log's groups together keep so much that this one must end its interval early.
+    #[inline]
+    pub(super) fn is_over_budget(&self) -> bool {
+        self.share.as_ref().is_some_and(BudgetShare::is_exceeded)
     }
 
     /// Whether a request may have to be repeated after some ticks.
@@ -121,6 +139,7 @@ impl CheckpointRequests {
         if index > self.newest {
             self.newest = index;
             self.bytes = 0;
+            self.update_share();
             self.unmeasured = 0..0;
             self.is_staggered = false;
         }
@@ -154,6 +173,7 @@ impl CheckpointRequests {
             || members_index > self.newest
             || !self.unmeasured.is_empty()
             || self.bytes >= self.staggered_interval()
+            || self.is_over_budget()
             || (raft.state == StateRole::Leader && probed_peers(raft).next().is_some())
     }
 
@@ -226,8 +246,9 @@ impl CheckpointRequests {
             self.unmeasured.start = entries.last().map_or(self.unmeasured.end, |last| last.index + 1);
             self.bytes += entries.iter().map(size_in_log).sum::<u64>();
         }
+        self.update_share();
         let is_early = self.bytes >= self.staggered_interval();
-        Ok(self.bytes >= interval || (is_early && storage.shared().drives_many()))
+        Ok(self.bytes >= interval || self.is_over_budget() || (is_early && storage.shared().drives_many()))
     }
 
     /// Whether the snapshot for which a member waits is corrupt. Answers `true` once for each.

@@ -12,10 +12,12 @@ use crate::raft::{Error, Result, SafeStorage, SnapshotPolicy, SnapshotSink};
 /// # Checkpoints
 impl ReadyLoop {
     /// Sets how many bytes of entries are applied between two
-    /// [`Work::Checkpoint`](super::Work::Checkpoint)s. The default is 16 MiB; choose less for a log
-    /// with thousands of groups. If the last snapshot was larger, its size applies instead. In a
-    /// log with several groups, each group's first interval is shortened by a different part, so
-    /// that they do not all take their checkpoints at once.
+    /// [`Work::Checkpoint`](super::Work::Checkpoint)s. If the last snapshot was larger, its size
+    /// applies instead. In a log with several groups, each group's first interval is shortened by a
+    /// different part, so that they do not all take their checkpoints at once.
+    ///
+    /// Without this call, the interval is 16 MiB. It ends earlier for the groups that keep the most
+    /// entries once all such groups of the log together keep about 1 GiB.
     ///
     /// The loop also asks for a checkpoint after each change of the members, and when a member
     /// waits for a snapshot that is corrupt, or older than it has requested.

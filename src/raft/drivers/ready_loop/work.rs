@@ -116,13 +116,13 @@ impl ReadyLoop {
 
     /// Whether the loop has no work and no write in flight, so that only another call of the
     /// `RawNode` or more input can give it some. A tick is work while the loop waits to repeat a
-    /// snapshot, or its request for a checkpoint. A background read is work once it has finished,
-    /// which wakes the waker of [`ReadyLoop::set_waker`].
+    /// snapshot, or to make or repeat its request for a checkpoint. A background read is work once
+    /// it has finished, which wakes the waker of [`ReadyLoop::set_waker`].
     #[must_use]
     pub fn is_idle(&self, raw: &RawNode<SafeStorage>) -> bool {
         let has_timer =
             self.requests.is_unanswered() || self.outgoing.has_transfers() || self.is_restricted();
-        if has_timer && self.clock.has_ticks(&raw.raft) {
+        if (has_timer || self.requests.is_over_budget()) && self.clock.has_ticks(&raw.raft) {
             return false;
         }
         let has_error = self.writer.has_failed(raw) || self.writer.storage().bounds().is_none();
