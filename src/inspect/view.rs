@@ -37,6 +37,7 @@ pub struct LogView {
     /// The codec that the superblock requires of a writer.
     codec: Option<NonZeroU16>,
     end: Lsn,
+    unproven: Option<Lsn>,
     segments: Vec<SegmentReader>,
     cuts: Vec<Cut>,
     damage: Option<Corruption>,
@@ -144,7 +145,9 @@ impl LogView {
             newest_only: false,
             intact,
         };
-        let (end, closed, cuts, damage) = match scan_tail(&catalog, &sb, options) {
+        let scanned = scan_tail(&catalog, &sb, options);
+        let unproven = scanned.as_ref().ok().and_then(|found| found.unproven());
+        let (end, closed, cuts, damage) = match scanned {
             Ok(found) => (found.end(), found.was_closed(), found.into_cuts(), None),
             Err(Error::Corruption(c)) => (last_good(&catalog)?, false, Vec::new(), Some(*c)),
             Err(e) => return Err(e),
@@ -163,6 +166,7 @@ impl LogView {
             codec: sb.codec,
             closed,
             end,
+            unproven,
             segments: catalog.members.iter().map(of).collect(),
             cuts,
             damage,
@@ -210,6 +214,7 @@ impl LogView {
             codec: sb.codec,
             closed: false,
             end: segments.last().map_or(Lsn::ZERO, SegmentReader::end_lsn),
+            unproven: None,
             segments,
             cuts: Vec::new(),
             damage: None,
@@ -324,6 +329,13 @@ impl LogView {
     #[must_use]
     pub fn end_lsn(&self) -> Lsn {
         self.end
+    }
+
+    /// Where the records end that the files prove durable, in a log without damage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn proven_lsn(&self) -> Lsn {
+        self.unproven.unwrap_or(self.end)
     }
 
     /// The log's checkpoint, if it keeps one.

@@ -143,6 +143,11 @@ impl TailScan {
         self.tip.end
     }
 
+    /// The start of the first block that is not proven durable, if there is one.
+    pub(crate) fn unproven(&self) -> Option<Lsn> {
+        Some(self.tail.as_ref()?.unproven?.lsn)
+    }
+
     /// Blocks and records in the newest segment; `None` if there is none, or if it has corruption
     /// that the checkpoint covers.
     pub(crate) fn newest_counts(&self) -> Option<Counts> {

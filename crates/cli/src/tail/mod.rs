@@ -18,8 +18,7 @@ use crate::stream_display::Streams;
 use crate::{dump, keys, open_log_view, progress};
 use watch::{Probes, Watch};
 
-/// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether
-/// they are durable.
+/// Follow a running log until Ctrl-C. A record is shown once it is durable.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The log's directory
@@ -143,6 +142,10 @@ fn read_new_records(
                 break 'all;
             }
             let head = head?;
+            // A power failure may still lose this record, and the log would then reuse its LSN.
+            if head.lsn >= log.proven_lsn() {
+                break 'all;
+            }
             if head.lsn < next {
                 continue;
             }
@@ -159,7 +162,7 @@ fn read_new_records(
     }
     // Leave the segments that were read to their end, so that their release is no gap.
     if !is_behind && let Some(newest) = log.segments().last() {
-        next = next.max(newest.first_lsn());
+        next = next.max(newest.first_lsn().min(log.proven_lsn()));
     }
     let kind = if records.is_empty() { Kind::Records } else { space_usage::likely_kind(&args.dir, log) };
     let streams = (kind == Kind::Groups).then(|| Streams::of(log, selection.group(), at.next)).flatten();
@@ -175,4 +178,44 @@ fn read_new_records(
         seen: Progress { next, is_behind },
         probes: Probes::of(&args.dir, log),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+    use seawall::{Batch, Options};
+
+    use super::*;
+
+    #[derive(clap::Parser)]
+    struct Command {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    #[test]
+    fn a_record_is_shown_only_once_it_is_durable() {
+        let dir = tempfile::tempdir().unwrap();
+        let args = Command::parse_from(["tail".as_ref(), dir.path().as_os_str()]).args;
+        let mut at = Progress { next: Lsn::ZERO, is_behind: false };
+        let mut poll = || {
+            let log = LogView::open(dir.path()).unwrap();
+            let selection = args.filter.select(&log, Kind::Records).ok().unwrap();
+            let poll = read_new_records(&args, &selection, &log, &at, u64::MAX, Format::Text).ok().unwrap();
+            at = poll.seen;
+            poll.lines
+        };
+        // Without threads, nothing becomes durable by chance.
+        let wal = Options::new().threads(false).open(dir.path()).unwrap();
+        wal.append(b"first").unwrap();
+        let mut batch = Batch::new();
+        batch.push(b"second");
+        assert!(!wal.write(batch).unwrap().is_durable());
+        let lines = poll();
+        assert!(lines.len() == 1 && lines[0].contains("first"), "{lines:?}");
+
+        wal.close().unwrap();
+        let lines = poll();
+        assert!(lines.len() == 1 && lines[0].contains("second"), "{lines:?}");
+    }
 }

@@ -349,7 +349,7 @@ fn tail_follows_a_running_writer() {
         .unwrap();
     let write = |n: u32| {
         let payload = format!("{n:03}").repeat(if n.is_multiple_of(2) { 800 } else { 10 });
-        // Some records are added to a block that the tail has already seen.
+        // Some records are added to a block that the tail has seen before its sync.
         if n % 20 < 10 {
             return wal.append(payload).unwrap();
         }
