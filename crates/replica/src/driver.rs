@@ -282,7 +282,7 @@ impl Driver {
     fn start_elections(&mut self) {
         while let Some(candidate) = self.clock.next_candidate() {
             if let Some(Some(member)) = self.slots.get_mut(candidate.slot)
-                && member.is_parked_in(candidate.pool)
+                && member.parked_in() == Some(candidate.pool)
             {
                 member.set_clock(&self.clock);
                 member.unpark(&mut self.clock);
@@ -338,7 +338,7 @@ impl Driver {
     fn put(&mut self, member: Box<Member>) {
         let slot = member.slot();
         if let (Some(slot), Some(is_awake)) = (self.slots.get_mut(slot), self.awake.get_mut(slot)) {
-            *is_awake = !(member.is_quiescent() || member.is_parked());
+            *is_awake = !member.is_quiescent() && member.parked_in().is_none();
             *slot = Some(member);
         }
     }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use seawall::raft::{Node, NodeStatus, PeerState};
+use seawall::raft::{Node, NodeStatus, PeerState, PeerStatus};
 
 use crate::balance::Balancer;
 use crate::wire::host_report::Availability;
@@ -13,6 +13,12 @@ use crate::wire::load::Load;
 
 /// A peer is active for this many ticks after a message: one election timeout.
 pub(crate) const ACTIVE_TICKS: u64 = 10;
+
+const HEARD_TICKS: u64 = 3;
+
+/// A follower that is being replicated to can take over if it lacks at most this many committed
+/// entries. Commands wait while it catches up.
+const MAX_LAG: u64 = 1000;
 
 /// A lagging peer reports its load every tick. A peer that sends no report for this many ticks
 /// counts as caught up.
@@ -95,6 +101,31 @@ impl Liveness {
     /// Whether a peer is so far behind in applying that its state machine may hang.
     pub(crate) fn is_hanging(&self, id: u64, now: u64) -> bool {
         self.loads(now).any(|(peer, load)| peer == id && load.lag > HANGING_AFTER)
+    }
+
+    /// Whether a peer has just sent a message, even if its host seems silent.
+    pub(crate) fn is_heard(&self, peer: u64, now: u64) -> bool {
+        self.was_heard_since(peer, now.saturating_sub(HEARD_TICKS))
+    }
+
+    /// The voters that could take over at once, and would do the work.
+    pub(crate) fn fit_successors(
+        &self,
+        node: &Node,
+        is_outvoted: impl Fn(u64) -> bool,
+        now: u64,
+    ) -> Vec<u64> {
+        let voters = node.conf_state().voters;
+        let status = node.status();
+        let is_fit = |peer: &&PeerStatus| {
+            let is_close = peer.state == PeerState::Replicate && peer.matched + MAX_LAG >= status.commit;
+            voters.contains(&peer.id)
+                && (is_close || peer.matched == status.last)
+                && self.is_heard(peer.id, now)
+                && self.loads(now).all(|(lagging, _)| lagging != peer.id)
+                && !is_outvoted(peer.id)
+        };
+        status.peers.iter().filter(is_fit).map(|peer| peer.id).collect()
     }
 
     /// The best next leader among the voters heard since `tick` that need no snapshot: one that

@@ -22,6 +22,7 @@ pub(crate) struct LedGroup<'a> {
     pub(crate) is_outvoted: &'a dyn Fn(u64) -> bool,
     /// Whether the stored addresses may be those of the cluster that this one is a copy of.
     pub(crate) has_foreign_addresses: bool,
+    pub(crate) is_stopping: bool,
     pub(crate) applied: u64,
     pub(crate) now: u64,
 }

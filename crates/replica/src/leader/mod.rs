@@ -3,6 +3,7 @@
 pub(crate) mod admin_queue;
 mod controller;
 pub(crate) mod forwarded_commands;
+pub(crate) mod handover;
 mod lag_watch;
 pub(crate) mod led_group;
 pub(crate) mod placement;
@@ -10,7 +11,7 @@ pub(crate) mod placement;
 use std::collections::VecDeque;
 use std::time::SystemTime;
 
-use seawall::raft::{Node, NodeError};
+use seawall::raft::{Node, NodeError, PeerStatus};
 use tokio::time::Instant;
 
 use crate::apply::applier::AnyApplier;
@@ -162,14 +163,6 @@ impl Leader {
         self.controller.last_change()
     }
 
-    pub(crate) fn placement(&mut self) -> &mut Placement {
-        &mut self.placement
-    }
-
-    pub(crate) fn lag_watch(&mut self) -> &mut LagWatch {
-        &mut self.lag_watch
-    }
-
     pub(crate) fn hold_seat(&mut self, seat: Seat, now: u64) {
         self.seats.push(HeldSeat { seat, last_tick: now + ACTIVE_TICKS });
     }
@@ -183,12 +176,28 @@ impl Leader {
         !self.admin.is_empty() || !self.seats.is_empty()
     }
 
-    pub(crate) fn has_removal_request(&self) -> bool {
-        self.admin.has_removal()
+    pub(crate) fn request(&mut self, group: &mut LedGroup<'_>, request: Request, responder: Responder) {
+        match self.check_placement_request(group, &request) {
+            Some(reply) => responder(reply),
+            None => self.admin.push(group, request, responder),
+        }
     }
 
-    pub(crate) fn request(&mut self, group: &mut LedGroup<'_>, request: Request, responder: Responder) {
-        self.admin.push(group, request, responder);
+    /// The node notices a hanging disk only by a write. A leader without one appends an empty
+    /// entry, if a follower waits for entries or a snapshot that it may be unable to read.
+    pub(crate) fn probe_hanging_disk(&mut self, group: &mut LedGroup<'_>) {
+        let status = group.node.status();
+        let is_waiting =
+            |peer: &&PeerStatus| peer.matched < status.last && group.liveness.is_active(peer.id, group.now);
+        let waiting = status.peers.iter().filter(is_waiting).map(|peer| peer.matched);
+        let is_due = self.lag_watch.check(waiting);
+        // Uncommitted entries may merely be in flight on a slow link, so they get more time.
+        let is_written =
+            status.commit == status.last || (status.durable == status.last && self.lag_watch.has_lasted());
+        if is_due && is_written {
+            // A leader that refuses the entry is handing over already.
+            group.node.propose_untracked(Vec::new()).ok();
+        }
     }
 
     /// Serves admin requests, and proposes the library's own entries.

@@ -21,7 +21,7 @@ const RESUME_TICKS: u64 = 10;
 /// it is drained, within which the caller repeats the removal there.
 const REMOVAL_TICKS: u64 = 10;
 
-pub(crate) struct Placement {
+pub(super) struct Placement {
     elected_at: u64,
     /// An operator has transferred leadership here.
     is_pinned: bool,
@@ -47,21 +47,21 @@ impl Placement {
         }
     }
 
-    pub(crate) fn set_pinned(&mut self, is_pinned: bool) {
+    pub(super) fn set_pinned(&mut self, is_pinned: bool) {
         self.is_pinned = is_pinned;
     }
 
     /// Whether leadership may move although this member could keep it.
-    pub(crate) fn may_move(&self, now: u64) -> bool {
+    pub(super) fn may_move(&self, now: u64) -> bool {
         !self.is_pinned && now >= self.may_move_at
     }
 
-    pub(crate) fn may_get_removal(&self, now: u64) -> bool {
+    pub(super) fn may_get_removal(&self, now: u64) -> bool {
         now < self.elected_at + REMOVAL_TICKS
     }
 
     /// Takes a request for a transfer to a drained member. Returns whether it may still wait.
-    pub(crate) fn await_resume(&mut self, member: u64, now: u64) -> bool {
+    pub(super) fn await_resume(&mut self, member: u64, now: u64) -> bool {
         self.drained_targets.retain(|_, first| now < *first + 2 * RESUME_TICKS);
         let may_wait = now < *self.drained_targets.entry(member).or_insert(now) + RESUME_TICKS;
         if !may_wait {
@@ -70,16 +70,16 @@ impl Placement {
         may_wait
     }
 
-    pub(crate) fn is_transferring(&self) -> bool {
+    pub(super) fn is_transferring(&self) -> bool {
         self.transfer.is_some()
     }
 
-    pub(crate) fn begin_transfer(&mut self, to: u64, now: u64) {
+    pub(super) fn begin_transfer(&mut self, to: u64, now: u64) {
         self.transfer = Some(Transfer { to, deadline: now + TRANSFER_TICKS });
     }
 
     /// Ends a transfer that is overdue, and returns the member that has not taken over.
-    pub(crate) fn take_failed_transfer(&mut self, now: u64) -> Option<u64> {
+    pub(super) fn take_failed_transfer(&mut self, now: u64) -> Option<u64> {
         let failed = self.transfer.take_if(|transfer| transfer.deadline <= now)?;
         self.may_move_at = now + BACKOFF_TICKS;
         Some(failed.to)

@@ -169,18 +169,6 @@ impl Drop for Activity {
     }
 }
 
-/// Held by the driver. Fails the replica if the driver's task panics, so that no caller waits
-/// forever.
-pub(crate) struct FailOnDrop(pub(crate) Arc<Mailbox>);
-
-impl Drop for FailOnDrop {
-    fn drop(&mut self) {
-        if !self.0.has_ended() {
-            self.0.fail(FailureReason::Internal, "its driver task ended unexpectedly; see the panic message");
-        }
-    }
-}
-
 impl Mailbox {
     pub(crate) fn new(group: u64, context: &Arc<Context>, wakeup: Arc<Wakeup>, applied: u64) -> Arc<Mailbox> {
         let inner = Inner {
@@ -284,6 +272,13 @@ impl Mailbox {
             event!(error, "replica failed", member = self.context.id, group = self.group, error = why);
         }
         self.end_with(&Error::Failed { group: self.group, why }, Some(reason));
+    }
+
+    /// Fails a replica that its driver has dropped in a panic, so that no caller waits forever.
+    pub(crate) fn abandon(&self) {
+        if !self.has_ended() {
+            self.fail(FailureReason::Internal, "its driver task ended unexpectedly; see the panic message");
+        }
     }
 
     /// Ends the replica and fails everything that is pending. The first reason is kept.
@@ -666,9 +661,8 @@ mod tests {
     #[test]
     fn a_driver_that_panics_fails_the_pending_commands() {
         let mailbox = Mailbox::new(7, &Context::for_test(), Wakeup::new(0, &Arc::default()), 0);
-        let guard = FailOnDrop(Arc::clone(&mailbox));
         let (_, mut outcome) = mailbox.submit(b"a command".to_vec(), 0, Duration::MAX).unwrap();
-        drop(guard);
+        mailbox.abandon();
         assert!(outcome.try_recv().is_ok(), "the command is still pending");
         assert!(matches!(
             mailbox.submit(b"another".to_vec(), 0, Duration::MAX),

@@ -9,7 +9,7 @@ use seawall::raft::raft::eraftpb::{EntryType, SnapshotMetadata};
 
 use crate::apply::applier::AnyApplier;
 use crate::apply::view_offer::ViewOffer;
-use crate::context::limits::Limits;
+use crate::context::Context;
 use crate::mailbox::Activity;
 use crate::util::hooks::{self, RareBranch};
 
@@ -69,8 +69,8 @@ impl ApplyQueue {
         }
     }
 
-    fn limits(&self) -> &Limits {
-        &self.activity.0.context().settings.limits
+    pub(super) fn context(&self) -> &Context {
+        self.activity.0.context()
     }
 
     pub(super) fn applier(&self) -> &dyn AnyApplier {
@@ -90,7 +90,8 @@ impl ApplyQueue {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes > self.limits().apply_queue_bytes || hooks::takes(RareBranch::FullApplyQueue)
+        self.bytes > self.context().settings.limits.apply_queue_bytes
+            || hooks::takes(RareBranch::FullApplyQueue)
     }
 
     /// The whole ticks for which the oldest batch has waited.
@@ -163,7 +164,7 @@ impl ApplyQueue {
         self.bytes += bytes;
         let index = Arc::clone(&self.applier).apply(work, &self.activity)?;
         // After a large batch, the node may have held more entries back.
-        let is_large = bytes > self.limits().apply_batch_bytes / 16;
+        let is_large = bytes > self.context().settings.limits.apply_batch_bytes / 16;
         Some(AppliedInline { index, needs_turn: is_large || change.is_some() })
     }
 
@@ -192,7 +193,7 @@ impl ApplyQueue {
     }
 
     pub(super) fn save_if_blocked(&self) {
-        let disk_space = &self.activity.0.context().disk_space;
+        let disk_space = &self.context().disk_space;
         if disk_space.has_shortages() || disk_space.episode().is_some() {
             Arc::clone(&self.applier).save_if_blocked(&self.activity);
         }

@@ -1,12 +1,14 @@
 //! A member's side of the [election queue](super::election_queue).
 
-use seawall::raft::PeerStatus;
+use seawall::raft::{Node, PeerStatus};
 
-use super::Member;
 use super::driver_clock::{DriverClock, Pool};
 use super::election_queue::{Parked, Permit};
 use crate::health::failure_detector::FailureDetector;
 use crate::health::liveness::ACTIVE_TICKS;
+use crate::leader::Leader;
+use crate::mailbox::Mailbox;
+use crate::network::Network;
 
 /// The ticks for which a permit lasts: the longest election timeout before a campaign, and the
 /// shortest one after its start. A new leader's permit is renewed with each of its own entries.
@@ -42,42 +44,41 @@ pub(super) enum Stage {
     },
 }
 
+fn pool_of(node: &Node) -> Pool {
+    if node.last_index() == 0 { Pool::EmptyReplicas } else { Pool::Members }
+}
+
+/// The voters that campaign before this one. The order depends on the group, to spread the leaders.
+fn rank_of(node: &Node, voters: &[u64]) -> u64 {
+    let count = voters.len().max(1) as u64;
+    let key = |id: u64| (id.wrapping_add(node.group()) % count, id);
+    voters.iter().filter(|id| key(**id) < key(node.id())).count() as u64
+}
+
+/// Whether a new leader's own entries have reached all live hosts, so that the slowest host sets
+/// the pace. Its clients may keep it from ever being idle.
+fn has_spread(node: &Node, last_change: u64, hosts: &FailureDetector) -> bool {
+    let is_behind = |peer: &PeerStatus| peer.matched < last_change && hosts.epoch(peer.id).is_some();
+    !node.status().peers.iter().any(is_behind)
+}
+
 impl Candidacy {
     fn running(permit: Permit, stage: Stage, since: u64) -> Candidacy {
         Candidacy::Running { _permit: permit, stage, since, ticks: 0 }
     }
-}
 
-impl Member {
-    pub(crate) fn is_parked(&self) -> bool {
-        matches!(self.candidacy, Candidacy::Parked(_))
+    fn parked(node: &Node, mailbox: &Mailbox, clock: &mut DriverClock, ticks: u64) -> Candidacy {
+        let parked = Parked { due: clock.now() + ticks, slot: mailbox.wakeup().slot() };
+        clock.elections(pool_of(node)).park(parked);
+        Candidacy::Parked(pool_of(node))
     }
 
-    pub(crate) fn is_parked_in(&self, pool: Pool) -> bool {
-        matches!(self.candidacy, Candidacy::Parked(own) if own == pool)
+    pub(super) fn parked_in(&self) -> Option<Pool> {
+        if let Candidacy::Parked(pool) = self { Some(*pool) } else { None }
     }
 
-    fn pool(&self) -> Pool {
-        if self.node.last_index() == 0 { Pool::EmptyReplicas } else { Pool::Members }
-    }
-
-    /// The voters that campaign before this one. The order depends on the group, to spread the
-    /// leaders.
-    fn rank(&self, voters: &[u64]) -> usize {
-        let count = voters.len().max(1) as u64;
-        let key = |id: u64| (id.wrapping_add(self.node.group()) % count, id);
-        voters.iter().filter(|id| key(**id) < key(self.node.id())).count()
-    }
-
-    fn park(&mut self, clock: &mut DriverClock, ticks: u64) {
-        self.candidacy = Candidacy::Parked(self.pool());
-        clock
-            .elections(self.pool())
-            .park(Parked { due: self.now + ticks, slot: self.mailbox.wakeup().slot() });
-    }
-
-    pub(super) fn tick_candidacy(&mut self, clock: &mut DriverClock) {
-        if let Candidacy::Running { stage, ticks, .. } = &mut self.candidacy {
+    pub(super) fn tick(&mut self, node: &Node, mailbox: &Mailbox, clock: &mut DriverClock) {
+        if let Candidacy::Running { stage, ticks, .. } = self {
             *ticks += 1;
             let lifetime = match stage {
                 Stage::Waiting => TIMER_TICKS,
@@ -87,79 +88,87 @@ impl Member {
                 Stage::Campaigning | Stage::Settling { .. } => CAMPAIGN_TICKS,
             };
             if *ticks >= lifetime {
-                self.candidacy = Candidacy::None;
+                *self = Candidacy::None;
             }
         }
-        if !matches!(self.candidacy, Candidacy::None) || self.node.leader().is_some() {
+        if !matches!(self, Candidacy::None) || node.leader().is_some() {
             return;
         }
-        match clock.elections(self.pool()).free_permit(self.now) {
-            Some(permit) => self.candidacy = Candidacy::running(permit, Stage::Waiting, self.now),
+        let now = clock.now();
+        *self = match clock.elections(pool_of(node)).free_permit(now) {
+            Some(permit) => Candidacy::running(permit, Stage::Waiting, now),
             None => {
                 // Parked members have no random timeout, so their ranks keep them apart.
-                let rank = self.rank(&self.mailbox.view().borrow().voters) as u64;
-                self.park(clock, ACTIVE_TICKS * (1 + rank));
+                let rank = rank_of(node, &mailbox.view().borrow().voters);
+                Candidacy::parked(node, mailbox, clock, ACTIVE_TICKS * (1 + rank))
             }
-        }
+        };
     }
 
     /// Returns whether the campaign that the node has begun may continue.
-    pub(super) fn admit_campaign(&mut self, clock: &mut DriverClock) -> bool {
-        if self.is_parked() {
+    pub(super) fn admit_campaign(&mut self, node: &Node, mailbox: &Mailbox, clock: &mut DriverClock) -> bool {
+        if self.parked_in().is_some() {
             return false;
         }
-        let permit = match std::mem::take(&mut self.candidacy) {
+        let now = clock.now();
+        let permit = match std::mem::take(self) {
             Candidacy::Running { _permit: permit, .. } => Some(permit),
-            _ => clock.elections(self.pool()).free_permit(self.now),
+            _ => clock.elections(pool_of(node)).free_permit(now),
         };
-        match permit {
-            Some(permit) => self.candidacy = Candidacy::running(permit, Stage::Campaigning, self.now),
-            None => self.park(clock, 0),
-        }
-        !self.is_parked()
+        *self = match permit {
+            Some(permit) => Candidacy::running(permit, Stage::Campaigning, now),
+            None => Candidacy::parked(node, mailbox, clock, 0),
+        };
+        self.parked_in().is_none()
     }
 
     /// Campaigns, because this member's turn has come.
-    pub(crate) fn unpark(&mut self, clock: &mut DriverClock) {
+    pub(super) fn unpark(
+        &mut self,
+        node: &mut Node,
+        mailbox: &Mailbox,
+        network: &Network,
+        clock: &mut DriverClock,
+    ) {
         // Groups that cannot elect a leader must not keep the permits from those that can.
-        let voters = self.mailbox.view().borrow().voters.clone();
-        let unreachable = voters.iter().filter(|id| self.network.error(**id).is_some()).count();
+        let voters = mailbox.view().borrow().voters.clone();
+        let unreachable = voters.iter().filter(|id| network.error(**id).is_some()).count();
         if unreachable > 0 && 2 * unreachable >= voters.len() {
-            return self.park(clock, ACTIVE_TICKS);
-        }
-        self.candidacy =
-            Candidacy::running(clock.elections(self.pool()).permit(), Stage::Campaigning, self.now);
-        // A member that cannot campaign still needs its ticks.
-        self.node.campaign().ok();
-        self.mailbox.wakeup().wake_driver();
-    }
-
-    /// Whether a new leader's own entries have reached all live hosts, so that the slowest host
-    /// sets the pace. Its clients may keep it from ever being idle.
-    fn has_settled(&self, last_change: u64, hosts: &FailureDetector) -> bool {
-        let is_live = |peer: u64| hosts.epoch(peer).is_some();
-        let is_behind = |peer: &PeerStatus| peer.matched < last_change && is_live(peer.id);
-        self.queue.applied() >= last_change && !self.node.status().peers.iter().any(is_behind)
-    }
-
-    /// Runs after every turn.
-    pub(super) fn review_candidacy(&mut self, clock: &mut DriverClock) {
-        if matches!(self.candidacy, Candidacy::None) || self.node.leader().is_none() {
+            *self = Candidacy::parked(node, mailbox, clock, ACTIVE_TICKS);
             return;
         }
-        let Some(last_change) = self.leadership.own().map(|leader| leader.last_change()) else {
-            self.candidacy = Candidacy::None;
+        *self = Candidacy::running(clock.elections(pool_of(node)).permit(), Stage::Campaigning, clock.now());
+        // A member that cannot campaign still needs its ticks.
+        node.campaign().ok();
+        mailbox.wakeup().wake_driver();
+    }
+
+    /// Runs after every turn. `leader` is this member's state if it leads.
+    pub(super) fn review(
+        &mut self,
+        node: &Node,
+        leader: Option<&Leader>,
+        applied: u64,
+        clock: &mut DriverClock,
+    ) {
+        if matches!(self, Candidacy::None) || node.leader().is_none() {
+            return;
+        }
+        let Some(last_change) = leader.map(Leader::last_change) else {
+            *self = Candidacy::None;
             return;
         };
-        let next = (!self.has_settled(last_change, clock.hosts())).then_some(Stage::Settling { last_change });
-        match self.candidacy {
+        let now = clock.now();
+        let has_settled = applied >= last_change && has_spread(node, last_change, clock.hosts());
+        let next = (!has_settled).then_some(Stage::Settling { last_change });
+        match *self {
             Candidacy::Running { stage, .. } if Some(stage) == next => return,
             // The election was a transfer, or its start is unknown.
             Candidacy::Running { stage: Stage::Waiting, .. } | Candidacy::Parked(_) | Candidacy::None => {}
-            Candidacy::Running { since, .. } => clock.elections(Pool::Members).record_step(self.now - since),
+            Candidacy::Running { since, .. } => clock.elections(Pool::Members).record_step(now - since),
         }
-        self.candidacy = match next {
-            Some(stage) => Candidacy::running(clock.elections(Pool::Members).permit(), stage, self.now),
+        *self = match next {
+            Some(stage) => Candidacy::running(clock.elections(Pool::Members).permit(), stage, now),
             None => Candidacy::None,
         };
     }

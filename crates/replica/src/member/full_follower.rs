@@ -4,41 +4,36 @@
 //! Otherwise it would send entries for ever. So it also says how far the stream is trimmed, and the
 //! follower compacts up to there. The trim is committed, so the follower would do that anyway.
 
-use super::Member;
-use crate::health::liveness::ACTIVE_TICKS;
+use super::apply_queue::ApplyQueue;
+use super::outbox::Outbox;
+use super::retention::Retention;
 use crate::wire::frame::Body;
 
-impl Member {
-    pub(super) fn tell_full_followers_of_trim(&self) {
-        let disk_space = &self.context().disk_space;
-        if !self.leadership.is_own() || !disk_space.has_shortages() || !self.now.is_multiple_of(ACTIVE_TICKS)
-        {
-            return;
-        }
-        let Some(feed) = self.queue.applier().stream_feed() else { return };
-        let index = feed.bounds().start.index;
-        for peer in self.peers.ids().iter().filter(|peer| index > 0 && disk_space.is_short(**peer)) {
-            self.outbox.send(*peer, Body::Trimmed { index });
-        }
+/// On a leader: tells the followers that are short of space how far the stream is trimmed.
+pub(super) fn tell_of_trim(queue: &ApplyQueue, peers: &[u64], outbox: &Outbox) {
+    let disk_space = &queue.context().disk_space;
+    let Some(feed) = queue.applier().stream_feed().filter(|_| disk_space.has_shortages()) else { return };
+    let index = feed.bounds().start.index;
+    for peer in peers.iter().filter(|peer| index > 0 && disk_space.is_short(**peer)) {
+        outbox.send(*peer, Body::Trimmed { index });
     }
+}
 
-    /// The index up to which this member could compact ahead of its own state, if it needs to. It
-    /// takes no entries meanwhile, because each attempt to store them pauses its node.
-    pub(super) fn pending_early_trim(&self) -> Option<u64> {
-        let index = self.leaders_trim.min(self.queue.applied());
-        if self.retention.has_compacted(index) || !self.context().disk_space.is_short(self.node.id()) {
-            return None;
-        }
-        // A state that is ahead of its log cannot be saved.
-        let bounds = self.queue.applier().stream_feed()?.bounds();
-        (!bounds.is_behind).then_some(index)
+/// The index up to which this member could compact ahead of its own state, if it needs to. It takes
+/// no entries meanwhile, because each attempt to store them pauses its node.
+pub(super) fn early_trim(retention: &Retention, queue: &ApplyQueue) -> Option<u64> {
+    let index = retention.leaders_trim().min(queue.applied());
+    if retention.has_compacted(index) || !queue.context().disk_space.is_short(queue.context().id) {
+        return None;
     }
+    // A state that is ahead of its log cannot be saved.
+    let bounds = queue.applier().stream_feed()?.bounds();
+    (!bounds.is_behind).then_some(index)
+}
 
-    /// The log is compacted only up to a snapshot.
-    pub(super) fn save_for_early_trim(&self) {
-        if let Some(index) = self.pending_early_trim().filter(|index| !self.retention.has_snapshot_at(*index))
-        {
-            self.queue.request_snapshot(index, false);
-        }
+/// The log is compacted only up to a snapshot.
+pub(super) fn save_for_early_trim(retention: &Retention, queue: &ApplyQueue) {
+    if let Some(index) = early_trim(retention, queue).filter(|index| !retention.has_snapshot_at(*index)) {
+        queue.request_snapshot(index, false);
     }
 }

@@ -5,6 +5,7 @@ use seawall::raft::{Membership, Node};
 
 use super::Member;
 use super::identity_timers::IdentityTimers;
+use super::membership_questions::MembershipQuestions;
 use crate::context::Context;
 use crate::error::Error;
 use crate::identity::{
@@ -23,6 +24,7 @@ use crate::wire::stamp::FrameSender;
 pub(super) struct IdentityHost {
     /// Empty between two events.
     pub(super) actions: Vec<Action>,
+    pub(super) questions: MembershipQuestions,
     timers: IdentityTimers,
     /// The generation of the file that has the identity's record.
     record_generation: u64,
@@ -140,7 +142,7 @@ impl Member {
     }
 
     pub(super) fn answer_questions(&mut self) {
-        for asker in self.questions.take_answerable(self.now) {
+        for asker in self.identity_host.questions.take_answerable(self.now) {
             self.tell_identity(IdentityEvent::MembersConfirmed { asker });
         }
     }
@@ -184,12 +186,14 @@ impl Member {
             Action::AskPeers => {
                 let mut outsiders = self.network.peer_ids();
                 outsiders.retain(|id| !self.peers.contains(*id));
-                let outsider = self.questions.next_outsider(&outsiders);
+                let outsider = self.identity_host.questions.next_outsider(&outsiders);
                 for host in self.peers.ids().iter().copied().chain(outsider) {
                     self.outbox.send(host, Body::Registration(Registration::AskMembership));
                 }
             }
-            Action::ConfirmMembers { asker } => self.questions.push(asker, &self.mailbox, self.now),
+            Action::ConfirmMembers { asker } => {
+                self.identity_host.questions.push(asker, &self.mailbox, self.now)
+            }
             Action::NoteUnregistered(member) => self.liveness.record_announcement(member, self.now),
             Action::Report(trouble) => self.mailbox.troubles().record(trouble.reason(), trouble),
             Action::EndAsRemoved => self.mailbox.end(&Error::Removed { group }),

@@ -3,13 +3,21 @@
 //! They state the guarantees in terms of the applied metadata and the Raft node, and so do not
 //! share a mistake with the code that decides.
 
-use seawall::raft::Apply;
+use seawall::raft::{Apply, Node};
 
-use super::Member;
-use crate::identity::FrameKind;
+use super::apply_queue::ApplyQueue;
+use crate::identity::{FrameKind, Identity};
+use crate::wire::metadata::Metadata;
 use crate::wire::stamp::{Addressee, FrameSender, ReplicaId};
 
-impl Member {
+pub(super) struct Invariants<'a> {
+    pub(super) node: &'a Node,
+    pub(super) identity: &'a Identity,
+    pub(super) metadata: &'a Metadata,
+    pub(super) queue: &'a ApplyQueue,
+}
+
+impl Invariants<'_> {
     fn own_registry_names(&self, member: u64, replica: Option<ReplicaId>) -> bool {
         replica.is_some() && self.metadata.registry.as_ref().and_then(|it| it.replica_of(member)) == replica
     }
@@ -63,9 +71,7 @@ impl Member {
 
     /// No timer runs for a quiescent member, so it must have nothing left to do.
     pub(super) fn assert_may_rest(&self) {
-        if cfg!(debug_assertions) && self.is_quiescent() {
-            debug_assert!(self.node.leader().is_some(), "a member without a leader is quiescent");
-            debug_assert_eq!(self.queue.applied(), self.node.last_index(), "a member with work is quiescent");
-        }
+        debug_assert!(self.node.leader().is_some(), "a member without a leader is quiescent");
+        debug_assert_eq!(self.queue.applied(), self.node.last_index(), "a member with work is quiescent");
     }
 }

@@ -4,6 +4,7 @@ use seawall::raft::Node;
 use seawall::raft::raft::eraftpb::Message;
 use tokio::time::Instant;
 
+use crate::balance::Stake;
 use crate::context::limits::Limits;
 use crate::health::liveness::ACTIVE_TICKS;
 use crate::leader::Leader;
@@ -15,6 +16,7 @@ pub(super) struct Leadership {
     checked: (Option<u64>, u64),
     since: Instant,
     own: Option<Box<Leader>>,
+    stake: Stake,
     /// A leader's request to take over, and the tick of its arrival. Raft ignores it while a
     /// committed configuration change is unapplied, so it is repeated for a while.
     handover: Option<(Box<Message>, u64)>,
@@ -28,8 +30,12 @@ pub(super) enum LeaderChange {
 }
 
 impl Leadership {
-    pub(super) fn new() -> Leadership {
-        Leadership { term: 0, checked: (None, 0), since: Instant::now(), own: None, handover: None }
+    pub(super) fn new(stake: Stake) -> Leadership {
+        Leadership { term: 0, checked: (None, 0), since: Instant::now(), own: None, stake, handover: None }
+    }
+
+    pub(super) fn set_voters(&mut self, own: u64, voters: &[u64]) {
+        self.stake.set_voters(own, voters);
     }
 
     pub(super) fn term(&self) -> u64 {
@@ -83,6 +89,7 @@ impl Leadership {
         }
         self.handover = None;
         self.own = node.is_leader().then(|| Box::new(Leader::new(node.last_index(), limits, now)));
+        self.stake.set_leading(self.is_own());
         if leader == previous {
             return Some(LeaderChange::Term);
         }

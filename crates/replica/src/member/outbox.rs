@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 
+use super::heartbeat_backoff::{HeartbeatBackoff, RepeatBudget};
 use crate::identity::Stamps;
 use crate::network::Network;
 use crate::util::fork::EntryId;
@@ -31,6 +32,7 @@ pub(crate) struct Outbox {
     stamps: Stamps,
     /// One for each peer, or none while the group is quiescent.
     links: Vec<PeerLink>,
+    backoff: HeartbeatBackoff,
 }
 
 /// The state of the messages to one peer. It is in one place because every command touches all of
@@ -87,7 +89,7 @@ impl Notice {
 
 impl Outbox {
     pub(crate) fn new(network: Arc<Network>, group: u64, stamps: Stamps) -> Outbox {
-        Outbox { network, group, stamps, links: Vec::new() }
+        Outbox { network, group, stamps, links: Vec::new(), backoff: HeartbeatBackoff::default() }
     }
 
     pub(crate) fn set_peers(&mut self, peers: &[u64]) {
@@ -186,9 +188,19 @@ impl Outbox {
         }
     }
 
-    /// Whether a follower has acknowledged an append since its last heartbeat was due.
-    pub(crate) fn has_acknowledged(&self, follower: u64) -> bool {
-        self.link(follower).is_some_and(|link| link.has_acknowledged)
+    /// Takes a heartbeat that is due. Returns whether to pass it to [`Outbox::send_message`].
+    pub(super) fn admit_heartbeat(&mut self, follower: u64, budget: &mut RepeatBudget) -> bool {
+        // A heartbeat that is left out gets no answer.
+        self.link(follower).is_some_and(|link| link.has_acknowledged) || self.backoff.admit(follower, budget)
+    }
+
+    /// Records that any frame of a peer has arrived.
+    pub(crate) fn record_answer(&mut self, peer: u64) {
+        self.backoff.record_answer(peer);
+    }
+
+    pub(crate) fn leader_changed(&mut self) {
+        self.backoff = HeartbeatBackoff::default();
     }
 
     /// Takes a follower's answer to an append.

@@ -1,6 +1,9 @@
 //! The other members of a group, and the connections that are kept open to them.
 
-use crate::network::{Interest, Network};
+use std::sync::Arc;
+
+use crate::network::{Interest, Network, Source};
+use crate::wire::metadata::StoredAddresses;
 
 #[derive(Default)]
 pub(super) struct Peers {
@@ -9,6 +12,8 @@ pub(super) struct Peers {
     /// The change counter of the network's addresses and versions, as of the last attempt to
     /// connect.
     network_generation: u64,
+    /// The stored addresses that the network has been given.
+    used_addresses: StoredAddresses,
 }
 
 impl Peers {
@@ -23,6 +28,17 @@ impl Peers {
     pub(super) fn set(&mut self, ids: Vec<u64>, network: &Network) {
         self.ids = ids;
         self.connect(network);
+    }
+
+    /// Gives the network those of the group's stored addresses that have changed.
+    pub(super) fn use_addresses(&mut self, addresses: &StoredAddresses, network: &Arc<Network>) {
+        for (id, stored) in addresses.iter() {
+            if self.used_addresses.get(id) != Some(stored) {
+                let source = if stored.is_update { Source::Replicated } else { Source::Fallback };
+                network.set_address(*id, stored.address.clone(), source);
+            }
+        }
+        self.used_addresses.clone_from(addresses);
     }
 
     /// Connects to the peers whose addresses have become known.

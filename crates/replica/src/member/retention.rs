@@ -19,6 +19,8 @@ pub(super) struct Retention {
     end: SizeMark,
     /// The index of the newest durable snapshot.
     snapshot: u64,
+    /// The index up to which a leader has said that its stream is trimmed.
+    leaders_trim: u64,
     usage: GroupUsage,
 }
 
@@ -51,6 +53,7 @@ impl Retention {
             marks: VecDeque::new(),
             end: SizeMark { index: stored.after, total: 0 },
             snapshot,
+            leaders_trim: 0,
             usage,
         };
         retention.committed(stored.after + stored.count, stored.bytes);
@@ -68,6 +71,14 @@ impl Retention {
 
     pub(super) fn snapshot_saved(&mut self, index: u64) {
         self.snapshot = index;
+    }
+
+    pub(super) fn leader_trimmed(&mut self, index: u64) {
+        self.leaders_trim = self.leaders_trim.max(index);
+    }
+
+    pub(super) fn leaders_trim(&self) -> u64 {
+        self.leaders_trim
     }
 
     /// Takes another member's snapshot, which replaces the log.

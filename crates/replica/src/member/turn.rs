@@ -2,11 +2,12 @@
 
 use super::Member;
 use super::driver_clock::DriverClock;
+use super::founder::{has_just_founded, snapshot_message};
+use super::full_follower::early_trim;
 use super::retention::Retained;
 use crate::apply::log_growth::log_space;
 use crate::identity::IdentityEvent;
 use crate::leader::Rejection;
-use crate::mailbox::effects::Digest;
 use crate::mailbox::session::Pause;
 use crate::network::{SnapshotOrigin, send_snapshot};
 use crate::util::hooks::{self, Commit, Moment, RareBranch};
@@ -40,11 +41,11 @@ impl Member {
             self.node.step(request).ok();
             self.check_leader();
         }
-        if !self.questions.is_empty() {
+        if !self.identity_host.questions.is_empty() {
             self.answer_questions();
         }
         if self.leadership.is_own() {
-            let has_digest = self.digests.is_some();
+            let has_digest = self.divergence.has_digest();
             self.as_leader(|leader, group| leader.maintain(group, has_digest));
         }
         if self.mailbox.waiting_work().has_commands
@@ -69,17 +70,14 @@ impl Member {
         }
         if has_new_metadata && self.node.leader().is_none() {
             // Raft refuses to campaign while the replay has a configuration change left.
-            if self.has_just_founded() {
+            if has_just_founded(&self.node, &self.metadata) {
                 self.node.campaign().ok();
             } else {
                 self.campaign_if_alone();
             }
         }
-        if let Some(Digest { index, value: digest }) = progress.digest {
-            self.record_digest(self.node.id(), Digest { index, value: digest });
-            for peer in self.peers.ids() {
-                self.outbox.send(*peer, Body::Digest { index, digest });
-            }
+        if let Some(digest) = progress.digest {
+            self.divergence.announce(digest, self.peers.ids(), &self.outbox, self.now);
         }
         // A dropped reply tells the applier that no snapshot is needed now.
         if let Some((index, reply)) = progress.save
@@ -162,13 +160,14 @@ impl Member {
         let entries = if hooks::takes(RareBranch::NoRetention) { 0 } else { settings.retained_entries() };
         let target = match self.queue.applier().stream_feed() {
             Some(feed) => {
-                let trimmed = feed.bounds().start.index.max(self.pending_early_trim().unwrap_or(0));
+                let trimmed =
+                    feed.bounds().start.index.max(early_trim(&self.retention, &self.queue).unwrap_or(0));
                 self.retention.target_in_stream(trimmed)
             }
             None => self.retention.target(Retained { entries, bytes, above }),
         };
         let Some(target) = target.filter(|target| *target <= self.queue.applied()) else { return };
-        if self.restart_at.is_none() && !self.is_rereading && !self.identity.needs_recovery_entry() {
+        if !self.run.awaits_restart() && !self.run.is_rereading() && !self.identity.needs_recovery_entry() {
             let compacted = self.node.compact(target).map(|index| self.retention.compacted(index));
             self.check(compacted);
         }
@@ -176,7 +175,7 @@ impl Member {
 
     fn apply(&mut self, work: Apply) {
         let (last_index, _) = work.last();
-        self.assert_may_apply(&work);
+        self.invariants().assert_may_apply(&work);
         if hooks::are_installed() {
             self.show_to_hooks(&work);
         }
@@ -232,17 +231,17 @@ impl Member {
         }
         // Its peers drop a former member's Raft messages, so it has to ask them as a host. One that
         // was opened after its removal waits to be added again.
-        if self.node.is_leaving() && self.node.conf_state_index() > self.first_members_index {
+        if self.run.has_applied_removal(&self.node) {
             self.tell_identity(IdentityEvent::RemovalApplied);
         }
         self.confirm_pause();
         self.queue.capture_view_if_wanted();
         self.review_quiescence(clock.hosts());
         if self.is_quiescent() {
+            self.invariants().assert_may_rest();
             self.shrink_to_fit();
         }
-        self.assert_may_rest();
-        self.review_candidacy(clock);
+        self.candidacy.review(&self.node, self.leadership.own(), self.queue.applied(), clock);
     }
 
     fn send_messages(&mut self, messages: &mut Vec<Message>, clock: &mut DriverClock) {
@@ -250,7 +249,9 @@ impl Member {
         if has(MessageType::MsgRequestVote) {
             self.context().metrics.elections.increment(1);
         }
-        if has(MessageType::MsgRequestPreVote) && (self.defers_campaign() || !self.admit_campaign(clock)) {
+        if has(MessageType::MsgRequestPreVote)
+            && (self.defers_campaign() || !self.candidacy.admit_campaign(&self.node, &self.mailbox, clock))
+        {
             messages.retain(|message| message.get_msg_type() != MessageType::MsgRequestPreVote);
         }
         // Only the commit of a command can wait. Operators expect to see other changes everywhere.
@@ -267,8 +268,7 @@ impl Member {
             let to = message.to;
             let term = message.term;
             let is_heartbeat = HeartbeatKind::of(&message) == Some(HeartbeatKind::Request);
-            // A heartbeat that the outbox leaves out gets no answer.
-            if is_heartbeat && !self.outbox.has_acknowledged(to) && !self.backoff.admit(to, clock.repeats()) {
+            if is_heartbeat && !self.outbox.admit_heartbeat(to, clock.repeats()) {
                 continue;
             }
             if !self.outbox.send_message(message, may_delay, || self.quiescence.kind_of_request(to, term)) {
@@ -331,14 +331,14 @@ impl Member {
         }
         for snapshot in out.snapshots.drain(..) {
             // The node counts a dropped snapshot as failed.
-            if self.withholds_snapshot(snapshot.to()) {
+            if self.divergence.withholds_snapshot(snapshot.to(), &self.mailbox) {
                 continue;
             }
             let origin = SnapshotOrigin {
                 route: self.route.clone(),
                 group: out.group,
                 stamp: self.outbox.stamp_for(snapshot.to()),
-                message: self.snapshot_message(&snapshot),
+                message: snapshot_message(&snapshot, self.is_tentative()),
                 seat: self.leadership.own_mut().and_then(|leader| leader.take_seat(snapshot.to())),
             };
             send_snapshot(&self.network, origin, snapshot);
