@@ -3,7 +3,7 @@
 //! A follower resends a command until it has applied it. One that cannot apply, for example on a
 //! full disk, does so long after the leader has, and would fill every log with copies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::wire::dedup::{CommandHeader, WINDOW};
 
@@ -15,28 +15,37 @@ pub(crate) struct ForwardedCommand {
 
 #[derive(Default)]
 pub(super) struct ForwardedCommands {
-    by_follower: BTreeMap<u64, LatestSession>,
+    /// One for each follower. A B-tree would allocate eleven.
+    sessions: Vec<LatestSession>,
 }
 
-#[derive(Default)]
 struct LatestSession {
+    follower: u64,
     id: u128,
     numbers: BTreeSet<u64>,
 }
 
 impl ForwardedCommands {
     pub(super) fn contains(&self, ForwardedCommand { follower, header }: ForwardedCommand) -> bool {
-        let session = self.by_follower.get(&follower);
+        let session = self.sessions.iter().find(|session| session.follower == follower);
         session
             .is_some_and(|session| session.id == header.session && session.numbers.contains(&header.number))
     }
 
     /// Also forgets the commands that the follower has stopped sending.
     pub(super) fn insert(&mut self, ForwardedCommand { follower, header }: ForwardedCommand) {
-        let session = self.by_follower.entry(follower).or_default();
-        if session.id != header.session {
-            *session = LatestSession { id: header.session, numbers: BTreeSet::new() };
-        }
+        self.sessions.retain(|session| session.follower != follower || session.id == header.session);
+        let session = match self.sessions.iter_mut().find(|session| session.follower == follower) {
+            Some(session) => session,
+            None => {
+                self.sessions.reserve_exact(1);
+                self.sessions.push_mut(LatestSession {
+                    follower,
+                    id: header.session,
+                    numbers: BTreeSet::new(),
+                })
+            }
+        };
         let numbers = &mut session.numbers;
         numbers.insert(header.number);
         while numbers.first().is_some_and(|first| *first < header.below) || numbers.len() as u64 > WINDOW {

@@ -405,7 +405,12 @@ impl Providers {
     }
 
     pub(crate) fn take(&self, group: u64, to: u64, at: Position) -> Option<SnapshotData> {
-        let waiting = self.streaming.lock().get_mut(&group)?.remove(&to)?;
+        let mut streaming = self.streaming.lock();
+        let by_receiver = streaming.get_mut(&group)?;
+        let waiting = by_receiver.remove(&to)?;
+        // Most groups send snapshots only once, when they are founded.
+        by_receiver.shrink_to_fit();
+        drop(streaming);
         if waiting.at != at {
             return None;
         }

@@ -165,6 +165,7 @@ impl Incoming {
         let metadata = snapshot.take_metadata();
         let covered = self.accepted.extract_if(.., |(index, _)| *index <= metadata.index);
         let streamed = covered.filter(|(index, _)| *index == metadata.index).last();
+        self.accepted.shrink_to_fit();
         let is_in_file = snapshot.data.is_empty() && storage.snapshot_policy() == SnapshotPolicy::Kept;
         let content = match streamed {
             Some((_, content)) => content,

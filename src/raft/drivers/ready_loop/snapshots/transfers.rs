@@ -192,6 +192,10 @@ impl Transfers {
             transfer.is_catching_up(member.matched, wanted, now)
                 && now - transfer.progressed_at <= limits.ticks
         });
+        if self.by_receiver.is_empty() {
+            // An empty map keeps its last node, which adds up over many groups.
+            self.by_receiver = BTreeMap::new();
+        }
         lost
     }
 }
