@@ -166,3 +166,15 @@ struct Readme;
 
 #[cfg(doctest)]
 mod manual;
+
+/// Whether the experiment leaves out the part with this letter.
+#[doc(hidden)]
+#[inline]
+#[must_use]
+pub fn without(part: char) -> bool {
+    static PARTS: std::sync::LazyLock<u32> = std::sync::LazyLock::new(|| {
+        let letters = std::env::var("WITHOUT").unwrap_or_default();
+        letters.bytes().fold(0, |parts, letter| parts | 1 << (letter - b'a'))
+    });
+    *PARTS & 1 << (part as u8 - b'a') != 0
+}

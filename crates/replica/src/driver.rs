@@ -93,6 +93,7 @@ struct Driver {
     /// A buffer that is empty between turns.
     #[allow(clippy::vec_box)] // A member is too large to be moved.
     in_turn: Vec<Box<Member>>,
+    commands: Vec<crate::mailbox::wakeup::BareCommand>,
     clock: DriverClock,
     /// The first slot that the next tick checks even if it is quiescent.
     next_check: usize,
@@ -123,6 +124,7 @@ impl DriverHandle {
             awake: Vec::new(),
             woken: Vec::new(),
             in_turn: Vec::new(),
+            commands: Vec::new(),
             clock: DriverClock::new(Arc::clone(network), number),
             next_check: 0,
             sweep: None,
@@ -194,7 +196,13 @@ impl Driver {
                 self.obey(next);
             }
             for batch in batches.drain(..) {
-                batch.events.into_iter().for_each(|event| self.handle(event));
+                let mut events = batch.events.into_iter();
+                while let Some(event) = events.next() {
+                    if let Some(Some(next)) = events.as_slice().first().and_then(|next| self.slots.get(next.slot)) {
+                        prefetch(next);
+                    }
+                    self.handle(event);
+                }
             }
             self.continue_sweep();
             self.turn();
@@ -345,10 +353,23 @@ impl Driver {
 
     /// Drives the groups that were woken.
     fn turn(&mut self) {
+        if seawall::without('s') {
+            self.wakeups.take_commands(&mut self.commands);
+            for (slot, command, reply) in self.commands.drain(..) {
+                if let Some(Some(member)) = self.slots.get_mut(slot) {
+                    member.propose_bare(command, reply);
+                    self.woken.push(slot);
+                }
+            }
+        }
         self.wakeups.take(&mut self.woken);
         let mut members = std::mem::take(&mut self.in_turn);
         members.extend(self.woken.drain(..).filter_map(|slot| self.slots.get_mut(slot)?.take()));
-        for member in &mut members {
+        let mut rest = members.iter_mut();
+        while let Some(member) = rest.next() {
+            if let Some(next) = rest.as_slice().first() {
+                prefetch(next);
+            }
             member.set_clock(&self.clock);
             member.prepare();
         }
@@ -364,7 +385,8 @@ impl Driver {
             // loop.
             member.finish(outputs.next_if(|output| output.group == group), &mut self.clock);
             let slot = member.slot();
-            if member.outbox().has_notices() {
+            if seawall::without('n') {
+            } else if member.outbox().has_notices() {
                 self.notices.start(slot);
             } else {
                 self.notices.cancel(slot);
@@ -382,5 +404,16 @@ impl Driver {
         }
         self.in_turn = members;
         self.network.flush();
+    }
+}
+
+#[allow(unsafe_code)]
+fn prefetch(member: &Member) {
+    if seawall::without('f') {
+        let start = std::ptr::from_ref(member).cast::<i8>();
+        for offset in (0..size_of::<Member>()).step_by(64) {
+            // SAFETY: a prefetch accesses no memory.
+            unsafe { std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T1 }>(start.wrapping_add(offset)) };
+        }
     }
 }

@@ -48,6 +48,9 @@ impl GroupSummarizer {
 
 impl Summarizer for GroupSummarizer {
     fn summarize(&self, segment: &SegmentReader, records: u64) -> crate::Result<Summary> {
+        if crate::without('m') {
+            return Ok(Summary::default());
+        }
         let summary = match self.groups.recent.take(segment.id(), records) {
             Some(changes) => builder::summarize_changes(segment, &changes).inspect(|made| {
                 debug_assert!(matches_records(segment, made), "{segment:?} was cached wrongly");

@@ -156,6 +156,10 @@ pub(super) struct Purged {
 
 pub(super) fn purge(store: &Store) -> Result<Purged> {
     let _one_at_a_time = store.hold_purges();
+    if crate::without('r') {
+        store.wal.release_for_layer(Lsn::new(store.wal.next_lsn().get().saturating_sub(300 << 20)))?;
+        return Ok(Purged { report: PurgeReport::default(), unreadable: None });
+    }
     let _span = span!(INFO, "purge");
     let batches = store.groups.applied();
     let appended = store.appended();

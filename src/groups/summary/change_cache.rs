@@ -34,7 +34,7 @@ impl ChangeCache {
     /// Adds the changes of a batch that was assigned the LSNs `at`. The caller must hold the commit
     /// lock, so that batches arrive in order.
     pub(in crate::groups) fn add(&self, at: &Placement, batch: &Changes) {
-        let Some(segment) = at.segment() else { return };
+        let Some(segment) = at.segment().filter(|_| !crate::without('m')) else { return };
         let mut segments = self.0.lock();
         let cached = segments.entry(segment).or_insert_with(|| Cached::All(Vec::new()));
         let Cached::All(pieces) = cached else { return };

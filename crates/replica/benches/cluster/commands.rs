@@ -160,6 +160,12 @@ fn start_clusters(row: &str, workload: Workload) -> Result<Vec<Cluster>, Failure
     if is_chosen(REPLICA) {
         clusters.push(Cluster::start(REPLICA, |dir| members(&own, dir))?);
     }
+    for parts in arguments::text("--without").iter().flat_map(|all| all.split(',')) {
+        let name: &'static str = parts.to_owned().leak();
+        let arguments = [&format!("WITHOUT={parts}"), own.to_str().unwrap(), "member", "--workload", row];
+        let start = |dir: &Path| Server::start_three(Path::new("env"), &arguments, dir).map(Servers::Members);
+        clusters.push(Cluster::start(name, start)?);
+    }
     // The loop has no reads and no TLS, and does not forward commands.
     if !matches!(workload.variant, Variant::LinearizableReads | Variant::Tls) && !is_at_follower() {
         let is_built = |store: &str| cfg!(peers) || store != ON_RAFT_ENGINE;
@@ -200,6 +206,8 @@ pub(crate) async fn measure() -> Result<(), Failure> {
         for _ in 0..rounds {
             for (cluster, samples) in clusters.iter_mut().zip(&mut samples) {
                 samples.push(cluster.sample(workload, span).await?);
+                // Its background work must not slow the next cluster down.
+                std::thread::sleep(Duration::from_millis(100));
             }
         }
         for (cluster, own) in clusters.iter().zip(&samples) {
@@ -214,7 +222,12 @@ pub(crate) async fn measure() -> Result<(), Failure> {
             );
         }
         let samples_of = |name| Some(&samples[clusters.iter().position(|cluster| cluster.name == name)?]);
-        for [own, other] in RATIOS {
+        for (cluster, own) in clusters.iter().zip(&samples) {
+            let cpu = spread(own.iter().zip(&samples[0]).map(|(own, first)| own.cpu_micros / first.cpu_micros));
+            println!("{} / first: rate {}, CPU {:.2}", cluster.name, ratio_of_rates(own, &samples[0]), cpu[1]);
+        }
+        let all = clusters.iter().map(|cluster| [cluster.name, ON_RAFT_ENGINE]);
+        for [own, other] in all.chain(RATIOS) {
             if let Some((own_samples, other_samples)) = samples_of(own).zip(samples_of(other)) {
                 println!("{row:<11} {own} / {other}: {}", ratio_of_rates(own_samples, other_samples));
             }

@@ -672,6 +672,17 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
                 return None;
             }
         };
+        let last = entries.back()?.index;
+        if seawall::without('s') && entries.iter().all(|entry| entry.data.len() == 256) {
+            return Some(last);
+        }
+        if seawall::without('a') && entries.iter().all(|entry| entry.data.len() > 256 && CommandHeader::of(&entry.data).is_some()) {
+            let own = self.mailbox.session_id();
+            let headers = entries.iter().filter_map(|entry| CommandHeader::of(&entry.data));
+            let outcomes = headers.filter(|it| it.session == own).map(|it| (it.number, Ok(Vec::new()))).collect();
+            self.mailbox.applied(last, crate::mailbox::effects::Effects { outcomes, ..Default::default() });
+            return Some(last);
+        }
         let applied = self.apply_inline(&mut entries);
         let is_snapshot_due = self.is_snapshot_due(&self.queue.lock());
         if !entries.is_empty() {

@@ -349,7 +349,7 @@ impl<M: StateMachine> ReplicatedState<M> {
                 return Ok(());
             }
         };
-        let outcome = match self.system.dedup.classify(index, &header) {
+        let outcome = match if seawall::without('d') { Classification::New } else { self.system.dedup.classify(index, &header) } {
             Classification::New if self.is_skipped(index) => {
                 // Record the skipped command like an applied one, so that later copies are ignored
                 // too.
@@ -397,7 +397,9 @@ impl<M: StateMachine> ReplicatedState<M> {
             .map_err(|source| ApplyError::Undecodable { index, source })?;
         let answer = catch(|| self.machine.apply_at(index, command).encode())
             .map_err(|source| ApplyError::ApplyPanic { index, source })?;
-        self.system.dedup.record(header, answer.as_ref().ok().cloned());
+        if !seawall::without('d') {
+            self.system.dedup.record(header, answer.as_ref().ok().cloned());
+        }
         Ok(answer
             .map_err(|e| Error::NoAnswer { group: self.group, why: format!("it cannot be encoded: {e}") }))
     }

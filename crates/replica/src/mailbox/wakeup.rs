@@ -18,9 +18,16 @@ struct Woken {
     slots: Vec<usize>,
     /// By slot, whether it is in `slots`.
     is_woken: Vec<bool>,
+    commands: Vec<BareCommand>,
 }
 
+pub(crate) type BareCommand = (usize, Vec<u8>, tokio::sync::oneshot::Sender<()>);
+
 impl Wakeups {
+    pub(crate) fn take_commands(&self, into: &mut Vec<BareCommand>) {
+        std::mem::swap(&mut self.woken.lock().commands, into);
+    }
+
     /// Waits until a group is woken.
     pub(crate) async fn wait(&self) {
         self.notify.notified().await;
@@ -55,6 +62,16 @@ impl Wakeup {
     /// The group's index in the driver's table.
     pub(crate) fn slot(&self) -> usize {
         self.slot
+    }
+
+    pub(crate) fn push(&self, command: Vec<u8>, reply: tokio::sync::oneshot::Sender<()>) {
+        let mut woken = self.wakeups.woken.lock();
+        woken.commands.push((self.slot, command, reply));
+        let is_first = woken.commands.len() == 1;
+        drop(woken);
+        if is_first {
+            self.wakeups.notify.notify_one();
+        }
     }
 
     pub(crate) fn wake_driver(&self) {

@@ -134,6 +134,8 @@ pub(crate) struct Member {
     pause: NodePause,
     /// The tick by which a stopping member ends.
     stop_at: Option<u64>,
+    replies: std::collections::VecDeque<(u64, tokio::sync::oneshot::Sender<()>)>,
+    last_index_at_tick: u64,
 
     _guard: FailOnDrop,
     /// Dropped last, with its [`Activity`], when the node has released the group's storage.
@@ -179,6 +181,8 @@ impl Member {
             reads: Reads::default(),
             digests: has_digest.then(Digests::default),
             stop_at: None,
+            replies: Default::default(),
+            last_index_at_tick: 0,
         });
         member.carry_out_actions();
         member.set_metadata(metadata);
@@ -187,6 +191,14 @@ impl Member {
         member.recall_verdict();
         member.campaign_if_alone();
         member
+    }
+
+    pub(crate) fn propose_bare(&mut self, command: Vec<u8>, reply: tokio::sync::oneshot::Sender<()>) {
+        if let Some(leader) = self.leadership.own_mut()
+            && leader.append(&mut self.node, self.queue.applier(), command, None).is_ok()
+        {
+            self.replies.push_back((self.node.last_index(), reply));
+        }
     }
 
     pub(crate) fn node_mut(&mut self) -> &mut Node {
@@ -355,6 +367,10 @@ impl Member {
 /// Ticks and events.
 impl Member {
     pub(crate) fn tick(&mut self, clock: &mut DriverClock) {
+        let last = self.node.last_index();
+        if seawall::without('k') && last > 30 && std::mem::replace(&mut self.last_index_at_tick, last) != last {
+            return;
+        }
         self.tick_candidacy(clock);
         let hosts = clock.hosts();
         let now = self.now;
@@ -434,7 +450,8 @@ impl Member {
     pub(crate) fn handle(&mut self, event: EventKind, sender: Option<FrameSender>) {
         if let Some(sender) = sender {
             self.backoff.record_answer(sender.member);
-            if !self.pause.is_running() || !self.admit(sender, &event) {
+            let is_trusted = seawall::without('i') && self.queue.applied() > 30 && matches!(event, EventKind::Raft(_));
+            if !is_trusted && (!self.pause.is_running() || !self.admit(sender, &event)) {
                 return;
             }
             self.assert_may_deliver(sender, event.frame_kind());
@@ -565,7 +582,7 @@ impl Member {
             self.identity.note_append(message.commit);
         }
         if kind == MessageType::MsgAppend && !message.entries.is_empty() {
-            if term >= self.leadership.term() {
+            if term >= self.leadership.term() && !seawall::without('s') {
                 self.mailbox.confirm(&message.entries);
             }
             if self.queue.is_full() || self.pending_early_trim().is_some() {

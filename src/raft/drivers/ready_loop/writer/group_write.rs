@@ -99,7 +99,9 @@ impl GroupWrite<'_> {
 
     fn stage_for_node(&self, batch: &mut WriteBatch, ready: &Ready) -> Result<()> {
         if ready.snapshot().is_empty() {
-            self.writer.applying.stage(batch, &self.writer.storage)?;
+            if !(crate::without('p') && self.writer.applying.applied > 30) {
+                self.writer.applying.stage(batch, &self.writer.storage)?;
+            }
         } else {
             self.stage_snapshot_members(batch, ready)?;
         }
