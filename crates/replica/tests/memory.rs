@@ -16,7 +16,7 @@ static ALLOCATOR: Counting = Counting;
 
 const BYTES_IN_LOG: usize = 458;
 const BYTES_IN_REPLICA: usize = 7_520;
-const BYTES_IN_ONE_OF_THREE_REPLICAS: usize = 8_960;
+const BYTES_IN_ONE_OF_THREE_REPLICAS: usize = 8_100;
 
 /// The answers that a session keeps until its next command.
 const BYTES_PER_COMMAND_OF_A_BURST: usize = 32;
