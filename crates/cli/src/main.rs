@@ -111,7 +111,7 @@ enum Command {
     Map(map::Args),
     /// Write one HTML file with the map, the sizes, and what the next open would find
     Report(report::Args),
-    /// Follow the records of a running log; with --json, one JSON document on each line
+    /// Follow the durable records of a running log; with --json, one JSON document on each line
     Tail(tail::Args),
     /// Free the segments and snapshots that no group needs, as the application would
     ///

@@ -1,56 +1,60 @@
 //! Limits the applied entries that all `ReadyLoop`s of a log keep between their checkpoints.
 //!
 //! A group's own interval does not bound the disk: ten thousand groups would keep 160 GiB. So a
-//! group may keep only as much as is still free in a common budget. As the budget fills, the groups
-//! that keep the most are therefore the first to take a checkpoint, whether they are busy or idle.
-//! A group may always keep an equal part, because idle groups that are never run free nothing.
+//! group also takes a checkpoint once the log's groups together have applied [`BUDGET`] bytes since
+//! its oldest entry without one. All entries that wait for a checkpoint are then among the last
+//! `BUDGET` bytes. Slow and idle groups are the ones to pay, and a busy group keeps its interval,
+//! on which depends how far its followers may lag.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const BUDGET: u64 = 1 << 30;
 
-/// Bytes are counted in these steps, so that few applies write to the shared counter.
-const STEP: u64 = 64 << 10;
+/// Bytes are counted in these steps, so that few applies write to the shared counter, and no group
+/// takes a checkpoint for less.
+const STEP: u64 = 16 << 10;
 
-/// The bytes that all shares of one log hold.
+/// The bytes that the groups of one log have counted since it was opened.
 #[derive(Debug, Default)]
 pub(crate) struct EntryBudget(Arc<AtomicU64>);
 
 impl EntryBudget {
-    pub(crate) fn share(&self) -> BudgetShare {
-        BudgetShare { total: Arc::clone(&self.0), bytes: 0 }
+    /// The share ends after half of the budget and this many 64ths of the other half, so that
+    /// groups which have begun together do not all take their checkpoints together.
+    pub(crate) fn share(&self, sixty_fourths: u64) -> BudgetShare {
+        let limit = BUDGET / 128 * (64 + sixty_fourths);
+        BudgetShare { counted: Arc::clone(&self.0), limit, bytes: 0, since: 0 }
     }
 }
 
-/// The bytes that one group holds.
+/// The bytes that one group keeps.
 #[derive(Debug)]
 pub(crate) struct BudgetShare {
-    total: Arc<AtomicU64>,
+    counted: Arc<AtomicU64>,
+    limit: u64,
     bytes: u64,
+    /// The value of `counted` before the first of `bytes`.
+    since: u64,
 }
 
 impl BudgetShare {
     #[inline]
     pub(crate) fn set(&mut self, bytes: u64) {
         let bytes = bytes / STEP * STEP;
-        if bytes != self.bytes {
-            self.total.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
-            self.bytes = bytes;
+        if bytes > self.bytes {
+            let before = self.counted.fetch_add(bytes - self.bytes, Ordering::Relaxed);
+            if self.bytes == 0 {
+                self.since = before;
+            }
         }
+        self.bytes = bytes;
     }
 
-    /// Whether the group holds more than is free, and more than an equal part.
+    /// Whether the group has kept its entries for too long.
     #[inline]
     pub(crate) fn is_exceeded(&self) -> bool {
-        let free = BUDGET.saturating_sub(self.total.load(Ordering::Relaxed));
-        self.bytes > free && self.bytes > BUDGET / Arc::strong_count(&self.total) as u64
-    }
-}
-
-impl Drop for BudgetShare {
-    fn drop(&mut self) {
-        self.set(0);
+        self.bytes > 0 && self.counted.load(Ordering::Relaxed) > self.since + self.limit
     }
 }
 
@@ -58,36 +62,20 @@ impl Drop for BudgetShare {
 mod tests {
     use super::*;
 
-    const MIB: u64 = 1 << 20;
-
-    fn shares(budget: &EntryBudget, count: usize, bytes: u64) -> Vec<BudgetShare> {
-        let mut shares: Vec<_> = (0..count).map(|_| budget.share()).collect();
-        shares.iter_mut().for_each(|share| share.set(bytes));
-        shares
-    }
-
     #[test]
-    fn a_busy_group_uses_what_the_others_leave() {
+    fn only_a_group_with_old_entries_needs_a_checkpoint() {
         let budget = EntryBudget::default();
-        let _small = shares(&budget, 10_000, STEP);
-        let mut busy = budget.share();
-        busy.set(16 * MIB);
-        assert!(!busy.is_exceeded());
-
-        let large = shares(&budget, 24, 16 * MIB);
-        assert!(busy.is_exceeded());
-        drop(large);
-        assert!(!busy.is_exceeded());
-    }
-
-    #[test]
-    fn groups_that_are_never_run_leave_the_others_an_equal_part() {
-        let budget = EntryBudget::default();
-        let _idle = shares(&budget, 100, 15 * MIB);
-        let mut busy = budget.share();
-        busy.set(10 * MIB);
-        assert!(!busy.is_exceeded());
-        busy.set(11 * MIB);
-        assert!(busy.is_exceeded());
+        let [mut tiny, mut idle, mut busy] = [64; 3].map(|part| budget.share(part));
+        tiny.set(STEP - 1);
+        idle.set(STEP);
+        for _ in 0..64 {
+            assert!(!idle.is_exceeded());
+            busy.set(0);
+            busy.set(BUDGET / 64);
+        }
+        assert_eq!([&tiny, &idle, &busy].map(BudgetShare::is_exceeded), [false, true, false]);
+        idle.set(0);
+        idle.set(STEP);
+        assert!(!idle.is_exceeded());
     }
 }

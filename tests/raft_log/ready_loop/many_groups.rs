@@ -227,4 +227,10 @@ fn by_default_all_groups_together_keep_a_gibibyte_of_entries() {
     }
     let mebibytes: u64 = members.iter().map(kept).sum();
     assert!((512..=1024).contains(&mebibytes), "{mebibytes} MiB");
+
+    // The idle groups do not shorten the interval of a busy one, whose followers would suffer.
+    let busy = members.last_mut().unwrap();
+    let before = kept(busy);
+    (0..9).for_each(|_| busy.commit(&vec![0; 1 << 20]));
+    assert_eq!(kept(busy), before + 9);
 }

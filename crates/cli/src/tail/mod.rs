@@ -18,7 +18,7 @@ use crate::stream_display::Streams;
 use crate::{dump, keys, open_log_view, progress};
 use watch::{Probes, Watch};
 
-/// Follow a running log until Ctrl-C. A record is shown once it is durable.
+/// Follow a running log until Ctrl-C.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The log's directory

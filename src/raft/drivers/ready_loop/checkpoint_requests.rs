@@ -67,15 +67,16 @@ impl CheckpointRequests {
     pub(super) fn new(storage: &GroupStorage, applied: u64) -> CheckpointRequests {
         let newest = storage.checkpoint_index();
         let first = storage.recovered().first_index.max(newest + 1);
+        let sixty_fourths = 1 + (storage.id().wrapping_mul(GOLDEN_RATIO) >> 58);
         let mut requests = CheckpointRequests {
             interval: INTERVAL,
             snapshot_size: 0,
             newest,
             bytes: 0,
-            share: Some(storage.shared().entry_budget().share()),
+            share: Some(storage.shared().entry_budget().share(sixty_fourths)),
             unmeasured: first..applied + 1,
             is_staggered: newest == 0,
-            sixty_fourths: 1 + (storage.id().wrapping_mul(GOLDEN_RATIO) >> 58),
+            sixty_fourths,
             replacing: None,
             unanswered: None,
             attempts: Attempt::default(),
@@ -109,7 +110,7 @@ impl CheckpointRequests {
         }
     }
 
-    /// Whether the log's groups together keep so much that this one must end its interval early.
+    /// Whether the log's groups have applied so much that this one must end its interval early.
     #[inline]
     pub(super) fn is_over_budget(&self) -> bool {
         self.share.as_ref().is_some_and(BudgetShare::is_exceeded)

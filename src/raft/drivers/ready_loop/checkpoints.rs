@@ -16,8 +16,8 @@ impl ReadyLoop {
     /// applies instead. In a log with several groups, each group's first interval is shortened by a
     /// different part, so that they do not all take their checkpoints at once.
     ///
-    /// Without this call, the interval is 16 MiB. It ends earlier for the groups that keep the most
-    /// entries once all such groups of the log together keep about 1 GiB.
+    /// Without this call, the interval is 16 MiB. It also ends once all such groups of the log
+    /// together have applied 0.5 to 1 GiB since it began, which limits what slow groups keep.
     ///
     /// The loop also asks for a checkpoint after each change of the members, and when a member
     /// waits for a snapshot that is corrupt, or older than it has requested.
