@@ -81,6 +81,21 @@ fn run(command: &str, args: &[&str]) -> bool {
     Command::new(command).args(args).output().is_ok_and(|o| o.status.success())
 }
 
+/// Other tests attach and detach loop devices meanwhile, so a failed step is reported and repeated.
+fn format_and_mount(kind: &str, image: &str, at: &str) -> bool {
+    let run_patiently = |command: &str, args: &[&str]| {
+        (0..3).any(|_| match Command::new(command).args(args).output() {
+            Ok(output) if !output.status.success() => {
+                eprintln!("{command}: {}", String::from_utf8_lossy(&output.stderr).trim_end());
+                false
+            }
+            started => started.is_ok(),
+        })
+    };
+    run_patiently(&format!("mkfs.{kind}"), &["-q", image])
+        && run_patiently("mount", &["-o", "loop", image, at])
+}
+
 impl Mounted {
     /// Returns `None` if this process cannot mount.
     pub fn new(kind: &str) -> Option<Mounted> {
@@ -102,11 +117,7 @@ impl Mounted {
                     && run("mount", &["-o", "loop", from, target])
             }
             // These have a larger minimum size.
-            "xfs" | "btrfs" => {
-                run("truncate", &["-s", "320M", from])
-                    && run(&format!("mkfs.{kind}"), &["-q", from])
-                    && run("mount", &["-o", "loop", from, target])
-            }
+            "xfs" | "btrfs" => run("truncate", &["-s", "320M", from]) && format_and_mount(kind, from, target),
             _ => mount_memory(&at),
         };
         // Create the guard only if the mount succeeded.
@@ -121,8 +132,7 @@ impl Mounted {
         let at = dir.path().join("mounted");
         std::fs::create_dir(&at).ok()?;
         std::fs::File::create(&image).ok()?.set_len(bytes).ok()?;
-        let is_mounted = run(&format!("mkfs.{kind}"), &["-q", image.to_str()?])
-            && run("mount", &["-o", "loop", image.to_str()?, at.to_str()?]);
+        let is_mounted = format_and_mount(kind, image.to_str()?, at.to_str()?);
         if is_mounted { Some(Mounted { at, kind: kind.to_owned(), dir }) } else { None }
     }
 
