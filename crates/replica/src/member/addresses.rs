@@ -15,7 +15,7 @@ use crate::wire::heartbeat::HeartbeatKind;
 use crate::wire::metadata::StoredAddresses;
 
 /// A member's view of its group's addresses.
-pub(super) struct Addresses<'a> {
+pub(super) struct GroupAddresses<'a> {
     pub(super) stored: &'a StoredAddresses,
     pub(super) node: &'a Node,
     pub(super) identity: &'a Identity,
@@ -40,7 +40,7 @@ fn set_address(member: u64, address: String) -> Request {
     Request { address: Some(address), ..Request::new(Operation::SetAddress, member) }
 }
 
-impl Addresses<'_> {
+impl GroupAddresses<'_> {
     /// Whether the stored addresses may be those of another cluster: this replica is from a backup,
     /// and the group has another address for its member than this host has.
     pub(super) fn are_foreign(&self) -> bool {

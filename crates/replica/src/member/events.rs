@@ -59,10 +59,7 @@ impl Member {
             }
             EventKind::Load { from, load } => self.liveness.record_load(from, load, self.now),
             EventKind::Digest { from, index, digest } if self.peers.contains(from) => {
-                let theirs = Digest { index, value: digest };
-                if let Some(digest) = self.divergence.receive(from, theirs, self.peers.ids(), self.now) {
-                    self.outbox.send(from, Body::Digest { index, digest });
-                }
+                self.receive_digest(from, Digest { index, value: digest });
             }
             EventKind::Digest { .. } | EventKind::Registration(_) => {}
             EventKind::Outvoted { from, index } => self.divergence.record_outvoted(from, index),
@@ -195,6 +192,12 @@ impl Member {
             Err(Rejection::Final(why)) => Some(why),
         };
         self.outbox.send(from, Body::Rejected { session: header.session, number: header.number, refusal });
+    }
+
+    fn receive_digest(&mut self, from: u64, theirs: Digest) {
+        if let Some(digest) = self.divergence.receive(from, theirs, self.peers.ids(), self.now) {
+            self.outbox.send(from, Body::Digest { index: theirs.index, digest });
+        }
     }
 
     fn receive_heartbeat(&mut self, from: u64, epoch: Option<u64>, heartbeat: Heartbeat) {

@@ -43,7 +43,7 @@ use std::sync::Arc;
 use seawall::groups::Position;
 use seawall::raft::{Node, NodeError, NodeResult};
 
-use self::addresses::Addresses;
+use self::addresses::GroupAddresses;
 use self::apply_queue::ApplyQueue;
 use self::candidacy::Candidacy;
 use self::divergence::Divergence;
@@ -225,8 +225,8 @@ impl Member {
         Invariants { node, identity, metadata, queue }
     }
 
-    fn addresses(&self) -> Addresses<'_> {
-        Addresses {
+    fn addresses(&self) -> GroupAddresses<'_> {
+        GroupAddresses {
             stored: &self.metadata.addresses,
             node: &self.node,
             identity: &self.identity,
