@@ -7,6 +7,7 @@
 //! applies a command, and the encoding of both. Here all members run in one process.
 
 use std::collections::BTreeMap;
+use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
@@ -66,17 +67,16 @@ impl Member {
     }
 }
 
-fn free_address() -> std::io::Result<String> {
-    Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+/// The ports are below those that the system hands out, so nothing takes one during a restart.
+fn free_addresses() -> impl Iterator<Item = String> {
+    (7201..7300).map(|port| format!("127.0.0.1:{port}")).filter(|address| TcpListener::bind(address).is_ok())
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Failure> {
     let dir = tempfile::tempdir()?;
-    let mut addresses = Addresses::new();
-    for id in 1..=3 {
-        addresses.insert(id, free_address()?);
-    }
+    let mut free = free_addresses();
+    let mut addresses: Addresses = (1..=3).zip(&mut free).collect();
     let mut members = Vec::new();
     for id in 1..=3 {
         members.push(Member::start(dir.path(), id, &addresses).await?);
@@ -88,7 +88,7 @@ async fn main() -> Result<(), Failure> {
         println!("node {}: colour is {:?}", member.host.id(), member.get("colour").await?);
     }
 
-    addresses.insert(4, free_address()?);
+    addresses.insert(4, free.next().ok_or("no port is free")?);
     let fourth = Member::start(dir.path(), 4, &addresses).await?;
     members[0].host.set_address(4, &addresses[&4]);
     members[0].store.add_learner(4).await?;

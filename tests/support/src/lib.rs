@@ -39,6 +39,7 @@ pub mod meter;
 pub mod multi_group_cluster;
 #[cfg(feature = "raft")]
 pub mod node;
+pub mod ports;
 pub mod process;
 #[cfg(feature = "raft")]
 pub mod raft;

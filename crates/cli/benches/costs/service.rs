@@ -102,7 +102,7 @@ struct Service<M: StateMachine> {
 impl<M: StateMachine> Service<M> {
     fn start(run: &Run<'_>, dir: &Path, new: fn() -> M) -> Service<M> {
         let runtime = Runtime::new().unwrap();
-        let endpoint = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let endpoint = seawall_test_support::ports::free_address();
         let options = HostOptions::new().admin(&endpoint);
         let starting = options.start_in(dir, raft_options(run.kind.options()), [(1, "127.0.0.1:0")]);
         let host = runtime.block_on(starting).unwrap();

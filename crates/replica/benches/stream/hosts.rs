@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use seawall::raft::RaftOptions;
 use seawall::{Compression, Options};
 use seawall_replica::{Host, HostOptions, Replica, StreamState};
+use seawall_test_support::ports::free_address;
 
 use crate::Failure;
 
@@ -12,10 +13,6 @@ pub(crate) struct Hosts {
     dir: tempfile::TempDir,
     addresses: Vec<(u64, String)>,
     running: Vec<Host>,
-}
-
-pub(crate) fn free_address() -> std::io::Result<std::net::SocketAddr> {
-    std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()
 }
 
 fn bytes_below(dir: &Path) -> u64 {
@@ -29,8 +26,7 @@ fn bytes_below(dir: &Path) -> u64 {
 impl Hosts {
     pub(crate) async fn start() -> Result<Hosts, Failure> {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        let addresses =
-            (1..=4).map(|id| Ok((id, free_address()?.to_string()))).collect::<Result<_, Failure>>()?;
+        let addresses = (1..=4).map(|id| (id, free_address())).collect();
         let mut hosts = Hosts { dir, addresses, running: Vec::new() };
         for _ in 1..=3 {
             hosts.add().await?;

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use seawall_test_support::ports::free_address;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufStream};
 use tokio::net::TcpStream;
 
-use crate::hosts::free_address;
 use crate::rates::{Broker, Connection};
 use crate::{BATCH, Failure, MESSAGE};
 
@@ -26,8 +26,8 @@ pub(crate) struct ValkeyConnection {
 impl Valkey {
     pub(crate) async fn start(program: &Path) -> Result<Valkey, Failure> {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        let mut valkey = Valkey { servers: Vec::new(), primary: free_address()?, dir };
-        for address in [valkey.primary, free_address()?, free_address()?] {
+        let mut valkey = Valkey { servers: Vec::new(), primary: free_address().parse()?, dir };
+        for address in [valkey.primary, free_address().parse()?, free_address().parse()?] {
             let port = address.port().to_string();
             let dir = valkey.dir.path().join(&port);
             std::fs::create_dir(&dir)?;

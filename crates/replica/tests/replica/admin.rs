@@ -5,6 +5,7 @@ use std::time::Duration;
 use seawall::io::sim::SimDisk;
 use seawall_replica::admin::{AdminCall, AdminClient, AdminError};
 use seawall_replica::{Error, Host, HostOptions};
+use seawall_test_support::ports::free_address;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -15,7 +16,7 @@ use crate::tls::Authority;
 const FOREVER: Duration = Duration::from_secs(1 << 33);
 
 async fn start(options: HostOptions) -> (AdminClient, Host, Syncing) {
-    let endpoint = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let endpoint = free_address();
     let (host, syncing) = host_with(&Mesh::default(), 1, &SimDisk::new(), options.admin(&endpoint)).await;
     (AdminClient::new(&endpoint), host, syncing)
 }
@@ -85,7 +86,7 @@ async fn bad_requests_are_refused_and_the_endpoint_keeps_serving() {
 #[tokio::test]
 async fn an_introduced_address_replaces_a_wrong_one_but_not_one_that_works() {
     let mesh = Mesh::default();
-    let endpoint = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let endpoint = free_address();
     let options = HostOptions::new().admin(&endpoint);
     let (host, _syncing) = host_among(&mesh, 1, &SimDisk::new(), options, &[(1, address(1))]).await;
     let replica = found(&host, GROUP, [1], Journal::default()).await;

@@ -1,18 +1,14 @@
 //! Three hosts with real disks, threads and connections.
 
-use std::net::TcpListener;
 use std::time::Duration;
 
 use seawall::Options;
 use seawall::raft::RaftOptions;
 use seawall_replica::{Host, HostOptions};
+use seawall_test_support::ports::free_address;
 use tokio::task::JoinSet;
 
 use crate::cluster::{GROUP, Journal, once};
-
-pub fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_over_tcp_survives_a_restart() {

@@ -265,7 +265,7 @@ async fn the_leader_appends_a_resent_command_once() {
 #[ignore = "writes gigabytes, and measures the memory of the whole process"]
 async fn large_commands_stay_within_the_memory_bound() {
     let dir = tempfile::tempdir().unwrap();
-    let addresses = [1, 2, 3].map(|id| (id, crate::over_tcp::free_address()));
+    let addresses = [1, 2, 3].map(|id| (id, seawall_test_support::ports::free_address()));
     let mut replicas = Vec::new();
     let mut clients = JoinSet::new();
     for id in 1..=3 {

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use seawall::io::sim::SimDisk;
 use seawall_replica::{Transport as _, TroubleReason};
 use seawall_test_support::golden::golden_file;
+use seawall_test_support::ports::free_address;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::cluster::{GROUP, Journal, address, host, status_with};
 use crate::mesh::Mesh;
-use crate::over_tcp::free_address;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Build {

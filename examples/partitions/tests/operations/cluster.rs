@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Instant;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use seawall_test_support::ports::free_address;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -30,14 +29,6 @@ pub fn cli() -> &'static Path {
                 .unwrap()
         })
     })
-}
-
-/// A port below the ephemeral range, which no outgoing connection takes during a restart.
-fn free_address() -> String {
-    static TAKEN: AtomicU16 = AtomicU16::new(0);
-    let first = 12_000 + (std::process::id() % 150) as u16 * 100;
-    let next = || format!("127.0.0.1:{}", first + TAKEN.fetch_add(1, Ordering::Relaxed));
-    std::iter::repeat_with(next).find(|address| TcpListener::bind(address).is_ok()).unwrap()
 }
 
 fn write_certificates(dir: &Path) {
