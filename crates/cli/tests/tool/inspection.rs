@@ -317,9 +317,13 @@ fn dump_and_tail_refuse_a_released_lsn() {
 fn a_tail_that_falls_behind_a_release_fails() {
     use std::io::{BufRead as _, Read as _};
     let dir = tempfile::tempdir().unwrap();
-    let wal = Options::new().segment_size(64 << 10).open(dir.path()).unwrap();
-    let fill = || (0..50).map(|_| wal.append([7; 9000]).unwrap()).max().unwrap();
-    fill();
+    let open = || Options::new().segment_size(64 << 10).open(dir.path()).unwrap();
+    let fill = |wal: &seawall::Wal| (0..50).map(|_| wal.append([7; 9000]).unwrap()).max().unwrap();
+    // Closing proves the last record durable, so the tail's first poll takes all 50.
+    let wal = open();
+    fill(&wal);
+    wal.close().unwrap();
+    let wal = open();
     let mut tail = Command::new(env!("CARGO_BIN_EXE_seawall"))
         .args(["tail", "--hex", "--from", "0", "--count", "51", dir.path().to_str().unwrap()])
         .stdout(std::process::Stdio::piped())
@@ -329,7 +333,7 @@ fn a_tail_that_falls_behind_a_release_fails() {
     let mut lines = String::new();
     shown.read_line(&mut lines).unwrap();
     // The tail blocks on its output pipe meanwhile.
-    wal.release(fill()).unwrap();
+    wal.release(fill(&wal)).unwrap();
     shown.read_to_string(&mut lines).unwrap();
     assert_eq!((tail.wait().unwrap().code(), lines.lines().count()), (Some(2), 50));
 }
