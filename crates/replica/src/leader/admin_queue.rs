@@ -8,6 +8,8 @@
 //! * **No change costs the group its quorum.** Unless it is forced, a change of the voters is
 //!   proposed only after a majority of the resulting voters has been heard from since the request
 //!   arrived, and has caught up.
+//! * **No change costs the group its right state.** Unless it is forced, a removal leaves a voter
+//!   that is not known to have diverged.
 
 use std::collections::VecDeque;
 
@@ -233,6 +235,13 @@ impl QueuedRequest {
         }
         if (voters.len() as u64) < self.request.min_voters {
             return refuse(format!("another change has removed a voter meanwhile, so member {id} stays"));
+        }
+        let has_diverged = group.is_outvoted;
+        if !self.request.is_forced && !has_diverged(id) && voters.iter().all(|voter| has_diverged(*voter)) {
+            return refuse(format!(
+                "member {id} is the last voter whose state has not diverged. Replace {voters:?} first, or insist \
+                 with `Replica::forced`"
+            ));
         }
         if let Some(step) = self.check_majority(group, &voters) {
             return step;

@@ -224,6 +224,17 @@ async fn a_diverged_member_answers_no_client_and_can_still_be_removed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_last_voter_with_the_right_state_is_removed_only_by_force() {
+    let cluster = diverged().await;
+    let last = cluster.replica(2).within(SOON);
+    last.remove(1).await.unwrap();
+    let refused = last.remove(2).await.unwrap_err();
+    assert!(refused.to_string().contains("the last voter whose state has not diverged"), "{refused}");
+    assert_eq!(last.read(|state| state.sum).await.unwrap(), UNLUCKY);
+    cluster.replica(3).within(SOON).forced().remove(2).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_that_reaches_a_comparison_late_learns_at_once_that_it_has_diverged() {
     let mut cluster = with_faulty_follower(|| HostOptions::new().digest_interval(SOON)).await;
     let disk = cluster.kill(3, CrashStyle::KeepAll);
