@@ -78,9 +78,14 @@ async fn recover_lost_groups(world: &'static World, all: &BTreeSet<u64>, random:
         if lost.is_empty() {
             return;
         }
-        for group in lost {
+        for group in &lost {
             check_loss_is_reported(world, group, all).await;
-            runbooks::force_recovery(world, group, all).await;
+        }
+        // A killed process keeps its real threads, of which a run may have about 30,000. So the
+        // hosts do not run between the recoveries, and old members return only to a few groups.
+        for (number, group) in lost.into_iter().enumerate() {
+            let returns = if number < 3 { 2 } else { 0 };
+            runbooks::force_recovery(world, group, all, returns).await;
         }
     }
     fail(Property::ElectsLeader, "a group has no quorum after a forced recovery");

@@ -114,8 +114,14 @@ pub fn survey(world: &World, member: u64, volume: &Volume, group: &Incarnation) 
 }
 
 /// Recovers a group from a lost quorum: the most advanced survivor among `hosts` becomes the only
-/// member, and some of the others return. The group is deleted if there is no survivor.
-pub async fn force_recovery(world: &'static World, group: &'static Incarnation, hosts: &BTreeSet<u64>) {
+/// member, and up to `returns` of the others come back. The group is deleted if there is no
+/// survivor.
+pub async fn force_recovery(
+    world: &'static World,
+    group: &'static Incarnation,
+    hosts: &BTreeSet<u64>,
+    returns: usize,
+) {
     report::reached("a forced recovery");
     world.servers.iter().for_each(|server| server.stop(Death::Kill));
     world.discard_copies();
@@ -138,7 +144,7 @@ pub async fn force_recovery(world: &'static World, group: &'static Incarnation, 
         Some((server, survey, replica)) => {
             recover_on(world, server, group, &survey, &replica);
             returning.retain(|old| old.id != server.id);
-            for old in returning.into_iter().take(2) {
+            for old in returning.into_iter().take(returns) {
                 check_return(world, group, server, old).await;
             }
         }

@@ -158,7 +158,7 @@ fn needs_operator(server: &Server, group: &Incarnation) -> bool {
     // A recovered group cannot prove that it has what a rebuilt replica's database has. That
     // replica's status tells the operator to delete it once its member is removed.
     let is_rebuilt = || server.volume().disk.files().iter().any(|name| name.starts_with("corrupt-"));
-    group.history().is_stranded(server.id) && is_rebuilt()
+    group.history().forks() > 0 && is_rebuilt()
 }
 
 /// Whether a replica has failed because a recovery has abandoned its history. It may be the only

@@ -20,7 +20,7 @@ impl Step {
         lagging.stop(Death::Kill);
         let proposing = |handle| async move { drop(clients::propose(&handle, CommandKind::Plain, 0).await) };
         with_replica(leader, group, proposing).await;
-        force_recovery(world, group, &[lagging.id].into()).await;
+        force_recovery(world, group, &[lagging.id].into(), 2).await;
         Some(())
     }
 }
