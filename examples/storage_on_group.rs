@@ -12,7 +12,7 @@ use protobuf::Message as _;
 use raft::eraftpb::{ConfChange, ConfChangeV2, ConfState, Entry, EntryType, HardState, Message, Snapshot};
 use raft::{Config, GetEntriesContext, RaftState, RawNode, Ready, Storage, StorageError};
 use seawall::Flush;
-use seawall::groups::{EntryKind, Field, Group, GroupLog, GroupOptions, Position, State};
+use seawall::groups::{EntryKind, Field, Group, GroupLog, Position, State};
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -234,7 +234,7 @@ impl Member {
 fn main() -> Result<()> {
     let dir = tempfile::tempdir()?;
     for command in ["a", "b", "c"] {
-        let log = GroupOptions::new().purge_in_background(64 << 20).open(dir.path())?;
+        let log = GroupLog::open(dir.path())?;
         let store = GroupStore::open(&log, 7, ConfState::from((vec![1], vec![])))?;
         let mut member = Member::start(&Config::new(1), store)?;
         member.run()?;

@@ -12,6 +12,7 @@ use metrics::{
 };
 use parking_lot::Mutex;
 use seawall::groups::{GroupOptions, LargestGroups, Position};
+use seawall::io::Disk as _;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Options, Wal};
 use seawall_test_support::gated_disk::{DEADLINE, HangingDisk};
@@ -112,9 +113,10 @@ impl metrics::Recorder for TestRecorder {
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
         Counter::from_arc(self.entry(key))
     }
+    /// A gauge's name includes its labels, except for the directory of a simulated disk.
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        let name =
-            key.labels().fold(key.name().to_owned(), |name, label| format!("{name} of {}", label.value()));
+        let labels = key.labels().filter(|label| label.value() != SimDisk::new().path().to_str().unwrap());
+        let name = labels.fold(key.name().to_owned(), |name, label| format!("{name} of {}", label.value()));
         Gauge::from_arc(Arc::<Sum>::clone(self.0.lock().entry(name).or_default()))
     }
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
@@ -233,6 +235,21 @@ fn one_call_sets_every_gauge_that_an_alert_needs() {
         let raft =
             seawall::raft::RaftOptions::new().first_start(true).open_on(Arc::new(SimDisk::new())).unwrap();
         assert_eq!(unset(recorded(|| raft.set_gauges(&[])), ""), [""; 0]);
+    }
+}
+
+#[test]
+fn two_logs_without_labels_keep_their_own_gauges() {
+    let _alone = ONE_AT_A_TIME.lock();
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let wal = Options::new().open(dirs[0].path()).unwrap();
+    let groups = GroupOptions::new().open(dirs[1].path()).unwrap();
+    let recorder = recorded(|| {
+        wal.set_gauges(&[]);
+        groups.set_gauges(&[]);
+    });
+    for dir in &dirs {
+        assert_eq!(recorder.count(&format!("seawall_poisoned of {}", dir.path().display())), 1);
     }
 }
 

@@ -62,7 +62,6 @@
 //! | [`WriteBatch::create_group`], [`WriteBatch::remove_group`] | that a reused id is not mistaken for the earlier group |
 //! | [`GroupLog::submit`] | that nothing is acknowledged before the ticket resolves, and that a batch is rebuilt after [`Error::BatchConflict`] |
 //! | [`Group::entries`], [`Group::state`] | that data which is not yet durable ([`Group::durable_end`]) is not treated as durable |
-//! | [`GroupLog::purge`] | that it is called regularly, or runs in the background |
 //!
 //! # Modules
 //!

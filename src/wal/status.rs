@@ -84,13 +84,26 @@ impl Wal {
     /// before each scrape, or every few seconds. It does no I/O, so it returns while the disk is
     /// stalled.
     ///
-    /// Each gauge gets the `labels`. Pass `&[]`, unless the process has several logs: without a
-    /// label that tells them apart, they would overwrite each other's values.
+    /// Each gauge gets the `labels`, which must tell this log from the others of the process. With
+    /// `&[]` it gets the label `log`, whose value is the log's directory.
     ///
     /// A log with groups has a method of the same name, which also sets `seawall_live_bytes`.
     #[cfg(feature = "metrics")]
     pub fn set_gauges(&self, labels: &[(&'static str, &str)]) {
-        Gauges::of_wal(labels).set(&self.health(), &self.stats());
+        self.register_gauges(labels, Gauges::of_wal).set(&self.health(), &self.stats());
+    }
+
+    /// Without a label, a healthy log would overwrite the values of a failed one.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn register_gauges(
+        &self,
+        labels: &[(&'static str, &str)],
+        register: fn(&[(&'static str, &str)]) -> Gauges,
+    ) -> Gauges {
+        if labels.is_empty() {
+            return register(&[("log", &self.disk().path().to_string_lossy())]);
+        }
+        register(labels)
     }
 
     /// The report of the recovery that ran when the log was opened.

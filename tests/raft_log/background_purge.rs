@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use seawall::groups::{GroupLog, Position};
 use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall_test_support::raft::*;
 
@@ -76,9 +77,36 @@ fn compaction_alone_triggers_purge() {
     eventually("segments freed", || node.log().wal().segments().len() <= 2);
 }
 
-/// The negative control: without the option, nothing is freed.
+/// Appends 32 MiB to group 1, and drops them again.
+fn append_and_drop(log: &GroupLog) {
+    let group = log.group(1).map_or_else(|| log.create_group(1, None), Ok).unwrap();
+    let (indexes, ticket) = group.append(&vec![vec![7; 1 << 20]; 32]).unwrap();
+    ticket.wait().unwrap();
+    let mut batch = log.batch();
+    batch.purge(1, Position { index: indexes.end - 1, term: 0 }).unwrap();
+    log.commit(batch).unwrap();
+}
+
 #[test]
-fn disabled_by_default() {
+fn a_large_log_frees_space_with_the_default_options() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = GroupLog::open(dir.path()).unwrap();
+    (0..5).for_each(|_| append_and_drop(&log));
+    eventually("segments freed", || log.wal().first_lsn().get() > 64 << 20);
+}
+
+#[test]
+fn a_program_that_runs_only_briefly_frees_space_too() {
+    let dir = tempfile::tempdir().unwrap();
+    for _ in 0..5 {
+        append_and_drop(&GroupLog::open(dir.path()).unwrap());
+    }
+    assert!(GroupLog::open(dir.path()).unwrap().wal().first_lsn().get() > 64 << 20);
+}
+
+/// The negative control of the tests with the option.
+#[test]
+fn a_small_log_has_no_purge_thread_by_default() {
     let node = Node::new();
     node.create(1);
     for _ in 0..200 {

@@ -13,7 +13,6 @@ use super::submitting::Submitting;
 use crate::error::{Error as LogError, KeyId};
 use crate::groups::index::Accuracy;
 use crate::groups::purge::erase::{Erased, erase};
-use crate::groups::purge::purger::WriteKind;
 use crate::groups::purge::recount::recount;
 use crate::groups::purge::reencrypt::reencrypt;
 use crate::groups::purge::space::{Space, account};
@@ -180,10 +179,9 @@ impl GroupLog {
 
     /// Garbage-collects the log: frees the segments that no group needs. Where it pays off, live
     /// records in the oldest segments are relocated to the end of the log, a bounded number of
-    /// bytes per call, so that a lagging group cannot pin segments. Call this regularly, for
-    /// example after each segment's worth of writes, or use [`GroupOptions::purge_in_background`].
-    /// The guide gives the resulting bound on disk usage
-    /// (`docs/operate/disk-usage.md`).
+    /// bytes per call, so that a lagging group cannot pin segments. A log also does that
+    /// [by itself](GroupOptions::purge_in_background), so call this to free space at once, or to
+    /// get the report. The manual gives the bound on disk usage (`docs/operate/disk-usage.md`).
     ///
     /// Appends and reads continue during a purge.
     ///
@@ -232,7 +230,7 @@ impl GroupLog {
     pub fn set_gauges(&self, labels: &[(&'static str, &str)]) {
         let wal = self.wal();
         let store = self.shared.store();
-        let gauges = crate::Gauges::of_groups(labels);
+        let gauges = wal.register_gauges(labels, crate::Gauges::of_groups);
         gauges.set(&wal.health(), &wal.stats());
         if store.check_opener().is_ok() {
             gauges.set_live_bytes(crate::groups::purge::space::estimate_live_bytes(wal, &store.groups));
@@ -343,17 +341,14 @@ impl GroupLog {
         }
     }
 
-    /// Starts the purge thread, as [`GroupOptions::purge_in_background`] with a segment's size
-    /// would have, unless it is running. The first purge follows soon, because earlier opens of the
-    /// log may have left it due.
+    /// Starts the purge thread now, however small the log is.
     pub(crate) fn start_purger(&self) -> Result<()> {
-        if self.shared.purger().is_none() {
-            self.shared.start_purger(self.wal().max_batch_size())?;
-            if let Some(purger) = self.shared.purger() {
-                purger.submitted(self.wal().next_lsn(), WriteKind::FreesSpace);
-            }
-        }
-        Ok(())
+        self.shared.start_purger()
+    }
+
+    /// Keeps the log's growth from starting the purge thread.
+    pub(crate) fn leave_purges_to_caller(&self) {
+        self.shared.leave_purges_to_caller();
     }
 
     pub(crate) fn scrub_with(&self, files: Option<&ScrubFiles>) -> Result<ScrubReport> {

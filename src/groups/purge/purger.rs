@@ -3,6 +3,7 @@
 //! ```text
 //!   submit ── a segment's worth appended since the last purge ─────────────> purge
 //!        └─── the batch purges or removes: space can be freed ─── DELAY ───> purge
+//!   start in a log that has grown large without the thread ────────────────> purge
 //!   close, or the last handle is dropped ──> stop, join
 //! ```
 //!
@@ -39,6 +40,14 @@ pub(in crate::groups) enum WriteKind {
     FreesSpace,
 }
 
+/// When a new thread purges for the first time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::groups) enum FirstPurge {
+    WhenDue,
+    /// Even if the log is being closed, or a program that runs only briefly would never purge.
+    AtOnce,
+}
+
 /// The purge schedule.
 #[derive(Debug)]
 struct Schedule {
@@ -65,6 +74,7 @@ impl Purger {
     pub(in crate::groups) fn start(
         wal: &Wal,
         step: u64,
+        first: FirstPurge,
         purge: impl Fn() -> Result<()> + Send + 'static,
     ) -> Result<Purger> {
         let schedule = Schedule {
@@ -76,7 +86,7 @@ impl Purger {
         let worker = Worker::new(wal.opener().clone(), schedule);
         let of_thread = wal.clone();
         worker
-            .start("seawall-purge", move |schedule| schedule.run(&of_thread, &purge))
+            .start("seawall-purge", move |schedule| schedule.run(&of_thread, first, &purge))
             .map_err(crate::Error::at("start a thread for", wal.disk().path()))?;
         Ok(Purger { worker })
     }
@@ -101,6 +111,14 @@ impl Purger {
         schedule.wake.notify_one();
     }
 
+    /// Drops a purge that is not due yet, because the application begins one at this LSN.
+    pub(in crate::groups) fn postpone(&self, end: Lsn) {
+        let schedule = self.worker.shared();
+        let mut state = schedule.state.lock();
+        state.freed = None;
+        schedule.due.store(end.get().saturating_add(schedule.step), Ordering::Relaxed);
+    }
+
     /// Stops the thread after its current purge. Joins it, unless that purge could be waiting for
     /// the calling thread.
     pub(in crate::groups) fn stop(&self) {
@@ -123,8 +141,9 @@ impl Stop for Schedule {
 }
 
 impl Schedule {
-    fn run(&self, wal: &Wal, purge: &dyn Fn() -> Result<()>) {
-        while self.wait_until_due() {
+    fn run(&self, wal: &Wal, first: FirstPurge, purge: &dyn Fn() -> Result<()>) {
+        let mut is_due = first == FirstPurge::AtOnce || self.wait_until_due();
+        while is_due {
             let purged = purge();
             if let Err(e) = &purged {
                 event!(warn, target: "seawall::groups", error = e.to_string(), "purge failed or met an unreadable entry");
@@ -133,6 +152,8 @@ impl Schedule {
             let next = wal.next_lsn().get().saturating_add(self.step);
             self.due.store(next, Ordering::Relaxed);
             state.last_error = purged.err();
+            drop(state);
+            is_due = self.wait_until_due();
         }
     }
 

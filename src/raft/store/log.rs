@@ -327,8 +327,7 @@ impl RaftLog {
 impl RaftLog {
     /// Frees the segments that no group needs, as
     /// [`GroupLog::purge`](crate::groups::GroupLog::purge) does, and the snapshot files that none
-    /// refers to. Call this regularly, for example after each segment's worth of writes, or have it
-    /// called ([`RaftOptions::purge_in_background`]).
+    /// refers to. A log also does that [by itself](RaftOptions::purge_in_background).
     ///
     /// # Errors
     /// As [`GroupLog::purge`](crate::groups::GroupLog::purge).
@@ -348,8 +347,8 @@ impl RaftLog {
         self.shared.sweep_snapshots()
     }
 
-    /// The error of the last purge by [`RaftOptions::purge_in_background`], if it failed. No data
-    /// is lost, and the purge is retried.
+    /// The error of the last [background purge](RaftOptions::purge_in_background), if it failed. No
+    /// data is lost, and the purge is retried.
     #[must_use]
     pub fn background_purge_error(&self) -> Option<Error> {
         self.shared.log().background_purge_error().map(Error::from)

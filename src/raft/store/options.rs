@@ -156,9 +156,8 @@ impl RaftOptions {
         self
     }
 
-    /// Starts a thread that calls [`RaftLog::purge`](crate::raft::RaftLog::purge) each time `bytes`
-    /// were appended, and half a second after groups were compacted or removed: see
-    /// [`GroupOptions::purge_in_background`].
+    /// Starts the thread that calls [`RaftLog::purge`](crate::raft::RaftLog::purge) at the open,
+    /// and sets the bytes between its purges: see [`GroupOptions::purge_in_background`].
     #[must_use]
     pub fn purge_in_background(mut self, bytes: u64) -> Self {
         self.groups = self.groups.purge_in_background(bytes);

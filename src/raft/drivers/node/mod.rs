@@ -109,9 +109,12 @@ impl Node {
         let is_hosted = config.is_hosted;
         let storage = if config.retains_entries { storage.retaining_entries() } else { storage };
         let node = Node::start(config, &storage.fetching(), &Arc::new(drive))?;
+        let log = node.storage().shared().log();
         // A host purges from a task of its own.
-        if !is_hosted {
-            node.storage().shared().log().start_purger().map_err(crate::raft::Error::from)?;
+        if is_hosted {
+            log.leave_purges_to_caller();
+        } else {
+            log.start_purger().map_err(crate::raft::Error::from)?;
         }
         Ok(node)
     }
