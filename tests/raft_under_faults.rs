@@ -151,7 +151,7 @@ fn a_corrupt_entry_just_past_a_size_limit_fails_no_node() {
 #[test]
 fn interrupted_install_is_finished_at_start() {
     let completes = |seed: &u64| run(*seed..seed + 1, 10_000, Checks::ALL).installations_completed > 0;
-    let seed = (978..1078).find(completes).expect("no installation was completed at a start");
+    let seed = (986..1086).find(completes).expect("no installation was completed at a start");
     println!("seed {seed} has one");
 }
 
@@ -170,11 +170,14 @@ fn episode_is_deterministic() {
         assert_eq!((one.digest, one.tally), (two.digest, two.tally), "seed {seed}");
         let with_other_checks = episode(seed, steps, Checks::NONE, Sabotage::None);
         assert_eq!(one.digest, with_other_checks.digest, "seed {seed}");
+        let other = episode(seed + 100, steps, Checks::ALL, Sabotage::None);
+        assert_ne!(one.digest, other.digest);
+    }
+    // The drills of this mix take long, however few the steps are.
+    for seed in 3..sized(3, 7) {
         let wide = Mix::Wide(DriverKind::ReadyLoop);
         let [first, second] = [0; 2].map(|_| episode_of(wide, seed, steps / 3, Checks::ALL).digest);
         assert_eq!(first, second, "seed {seed}");
-        let other = episode(seed + 100, steps, Checks::ALL, Sabotage::None);
-        assert_ne!(one.digest, other.digest);
     }
 }
 

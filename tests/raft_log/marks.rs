@@ -14,6 +14,7 @@ use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions};
 use seawall::repair::{Choice, Consent, Diagnosis, Only, Plan, Request};
 use seawall_test_support::damage::files_of;
 use seawall_test_support::raft::{conf, entry, hard};
+use seawall_test_support::search::sized;
 
 const GROUP: u64 = 7;
 
@@ -69,7 +70,7 @@ fn assert_marked_despite_crashes(disk: &SimDisk) {
     let log = open(&whole);
     let calls = whole.calls();
     assert!(is_marked(&log, GROUP) && !grants_vote(&log, 6));
-    for call in 0..=calls {
+    for call in (0..=calls).step_by(sized(5, 1)) {
         let disk = disk.crash(CrashStyle::KeepAll);
         disk.plan(FaultPlan::power_off_at(call));
         drop(RaftOptions::new().node_id(1).wal(wal()).open_on(on(&disk)));

@@ -16,6 +16,7 @@ use seawall::{Compression, Error, Iter, Lsn, SegmentId, Wal, verify};
 use seawall_test_support::common::options;
 use seawall_test_support::errors::placed;
 use seawall_test_support::golden;
+use seawall_test_support::search::sized;
 
 fn on(disk: &SimDisk) -> Arc<dyn Disk> {
     Arc::new(disk.clone())
@@ -433,7 +434,7 @@ fn corruption_before_the_checkpoint_costs_nothing() {
             wal.checkpoint(checkpoint).unwrap();
             let needed = write(after);
 
-            let words = (covered.get().saturating_sub(528)..covered.get()).step_by(8);
+            let words = (covered.get().saturating_sub(528)..covered.get()).step_by(8 * sized(7, 1));
             let flips = words.chain([0, 48]).map(|at| (Lsn::new(at), None));
             let start = wal.segments().iter().rfind(|s| s.first_lsn <= checkpoint).unwrap().first_lsn;
             for (at, zeros) in flips.chain([(start, covered.distance_from(start))]) {

@@ -249,7 +249,7 @@ fn skipped_sync_is_detected_and_shrunk() {
 /// Skipping any of the log's other syncs is detected too.
 #[test]
 fn every_skipped_sync_is_detected() {
-    for (skipped, first) in [
+    let cases = [
         (SkippedSync::SegmentSync, 1),
         (SkippedSync::SuperblockSync, 1),
         (SkippedSync::SuperblockName, 1),
@@ -258,7 +258,8 @@ fn every_skipped_sync_is_detected() {
         (SkippedSync::RewriteSync, 1),
         (SkippedSync::RewriteOrder, 1),
         (SkippedSync::RewriteName, 1),
-    ] {
+    ];
+    for (skipped, first) in cases.into_iter().take(sized(2, usize::MAX)) {
         let finding = finding(&SkipSync(Core::new(), skipped), first);
         println!("{skipped:?}: seed {}: {:?}", finding.seed, finding.wrong.kind);
     }

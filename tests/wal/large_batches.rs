@@ -11,6 +11,7 @@ use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::io::{Failover, Pair};
 use seawall::{Batch, Compression, Error, Options, Wal};
 use seawall_test_support::raw_records;
+use seawall_test_support::search::sized;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -222,7 +223,7 @@ fn a_crash_between_the_pieces_of_a_block_keeps_all_of_it_or_nothing() {
     disk.keep_history();
     wal.append(vec![7; THREE_PIECES]).unwrap();
     let mut kept = 0;
-    for call in disk.history() {
+    for call in disk.history().into_iter().rev().step_by(sized(3, 1)) {
         let before = disk.before(call).unwrap();
         for crashed in
             [before.kill(), before.crash(CrashStyle::LoseAll), before.crash(CrashStyle::Chaos(call))]

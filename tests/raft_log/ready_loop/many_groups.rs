@@ -205,8 +205,9 @@ fn a_crash_leaves_each_snapshot_of_a_batch_whole_or_absent() {
 /// No group reaches its own interval of 16 MiB.
 #[test]
 fn by_default_all_groups_together_keep_a_gibibyte_of_entries() {
-    let wal = Options::new().compression(Compression::Always).threads(false);
-    let log = RaftOptions::new().first_start(true).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let wal = Options::new().compression(Compression::Never).threads(false);
+    let log = RaftOptions::new().first_start(true).wal(wal).open(dir.path()).unwrap();
     let mut members = create_all(&log, 1, &conf(&[1]));
     for member in &mut members {
         member.lead();

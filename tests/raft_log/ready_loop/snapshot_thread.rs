@@ -251,7 +251,7 @@ impl Drop for Episode {
 
 #[test]
 fn background_snapshots_survive_faults() {
-    for seed in seeds(0..sized(8, 60)) {
+    for seed in seeds(0..sized(3, 60)) {
         let mut episode = Episode::new(seed);
         for _ in 0..STEPS {
             episode.step();

@@ -11,6 +11,7 @@ use seawall::io::sim::SimDisk;
 use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions, ReadyLoop, Result, SafeStorage, SnapshotPolicy};
 use seawall_test_support::raft::checkpoint_batch::CheckpointBatch;
 use seawall_test_support::raft::{conf, entry, hard, store_commit};
+use seawall_test_support::search::sized;
 use seawall_test_support::way_out::{Append, Application as _};
 
 use super::drivers::{Commit, Driver, Habits, Members};
@@ -176,7 +177,8 @@ fn a_database_that_is_ahead_of_the_commit_index_starts_on_a_full_disk() {
 #[test]
 fn each_group_can_take_a_checkpoint_at_its_commit_index_and_another_at_its_last_entry() {
     const GROUPS: u64 = 150;
-    for driver in [Driver::None, Driver::ReadyLoop, Driver::ReadyLoopWithBatches, Driver::Node] {
+    let drivers = [Driver::ReadyLoop, Driver::None, Driver::ReadyLoopWithBatches, Driver::Node];
+    for driver in drivers.into_iter().take(sized(1, 4)) {
         let disk = SimDisk::new();
         let wal = Options::new().segment_size(64 << 10).threads(false).mmap(false);
         let habits = Habits { commit: Commit::OneAppendLater, ..Habits::PLAIN };

@@ -26,7 +26,7 @@ use seawall::io::Disk;
 use seawall::io::sim::Rng;
 use seawall::raft::SnapshotPolicy;
 use seawall::streams::Streams;
-use seawall_test_support::search::seeds;
+use seawall_test_support::search::{seeds, sized};
 use seawall_test_support::way_out::{self, Opened, run_seed};
 
 use drivers::{Driver, Habits, Members};
@@ -73,7 +73,7 @@ impl way_out::Layer for Layer {
 fn a_full_disk_always_has_a_way_out() {
     let run = |seed: u64| run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
     // In the last seed, the log shrinks to two segments while many groups still have entries.
-    let refusals: u64 = seeds((0..19).chain([1084])).map(run).sum();
+    let refusals: u64 = seeds((0..sized(5, 19)).chain([1084])).map(run).sum();
     assert!(refusals > 0, "no commit had to wait for more dropped data");
 }
 
@@ -82,12 +82,12 @@ fn a_full_disk_always_has_a_way_out() {
 /// entries into one segment in another order.
 #[test]
 fn rare_seeds_have_a_way_out() {
-    for seed in [100_717, 101_283, 103_362, 486] {
+    for seed in [100_717, 101_283, 103_362, 486].into_iter().take(sized(1, 4)) {
         run_seed(&layers(Habits::PLAIN), seed);
     }
     // A neighbour leaves no space for the snapshots of idle groups; a log is as dense as it can be;
     // a restart comes between a large snapshot's refusal and the purge.
-    for seed in [2284u64, 2677, 2820] {
+    for seed in [2284u64, 2677, 2820].into_iter().take(sized(1, 3)) {
         run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
     }
 }

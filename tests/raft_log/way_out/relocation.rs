@@ -9,6 +9,7 @@ use seawall::io::Disk as _;
 use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::raw_records;
+use seawall_test_support::search::sized;
 
 use super::small_log::{
     SPACE, append, assert_way_out, create_groups, drop_entries, encrypted, full_of_groups, open, options,
@@ -33,7 +34,7 @@ fn encryption_can_be_turned_on_while_the_disk_is_full() {
 
 #[test]
 fn a_kill_during_the_relocation_of_states_leaves_a_way_out() {
-    for (groups, field) in [(1200, 30), (40, 5000)] {
+    for (groups, field) in [(40, 5000), (1200, 30)].into_iter().take(sized(1, 2)) {
         let disk = small_disk();
         kill_a_purge_after_each_block(&disk, &full_of_groups(&disk, groups, field));
     }

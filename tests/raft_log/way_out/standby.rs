@@ -11,6 +11,7 @@ use seawall::io::{Disk, Failover, Pair};
 use seawall::raft::RaftOptions;
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::raft::{conf, entry, hard};
+use seawall_test_support::search::sized;
 
 use super::small_log::{
     SPACE, append, assert_way_out, create_groups, options, set_field, small_disk, spend_reserve,
@@ -100,7 +101,7 @@ impl Interceptor for Quota {
 
 #[test]
 fn a_standby_over_its_quota_leaves_a_way_out() {
-    for refusals in 0..2 {
+    for refusals in sized(1, 0)..2 {
         let primary = small_disk();
         let standby = InterceptedDisk::wrap(Arc::new(SimDisk::new()), Quota);
         let log = open_pair(&primary, &*standby);

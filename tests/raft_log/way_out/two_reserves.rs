@@ -11,6 +11,7 @@ use seawall::io::{Access, Disk, Failover, Pair};
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::raft::{conf, entry, hard};
+use seawall_test_support::search::sized;
 
 use super::small_log::{self, SPACE, create_groups, options, small_disk, take_free_space};
 use super::standby::{Quota, open_pair, pair};
@@ -216,7 +217,7 @@ fn recovery_copies_the_tail_into_the_reserve_of_the_standby() {
     small_log::assert_way_out(&log);
 
     // A kill at any change of the standby leaves a log that opens.
-    for call in calls {
+    for call in calls.into_iter().step_by(sized(5, 1)) {
         let [primary, standby] = killed_with_a_tail();
         let dirs = pair(&primary, &standby);
         standby.plan(FaultPlan::power_off_at(call));
