@@ -19,9 +19,11 @@ use crate::groups::{Error as GroupError, GroupLog, ReserveUse, State, WriteBatch
 ///
 /// # Streams without a tag
 ///
-/// A log from a release before 641c9905 may have untagged
-/// streams (`docs/log/groups.md`).
+/// A log from a release without stream tags (`docs/reference/versions.md`) may have untagged
+/// streams.
 ///
+/// * A group of your own with text in field 11 looks like one. Set that field again, even to the
+///   same value, before you call `trim`.
 /// * The rules for offsets apply to an untagged stream once you look it up by name, or append to it
 ///   through a `Stream`. It then gets a tag.
 /// * `Stream::id` of such a stream is 0 until its offsets are reused.

@@ -72,6 +72,12 @@ pub fn restore(store: &dyn Store, dir: impl AsRef<Path>, moment: Moment) -> Resu
 }
 
 /// A restore that has been planned but not run, for dry runs and progress reports.
+///
+/// Call [`Plan::new`], then [`Plan::for_state`] if the application has a state outside the log, and
+/// then [`Plan::restore`].
+///
+/// A program that restores whenever its directory is empty must first check that the volume is
+/// mounted. [`Error::NoMoment`] does not prove a first start, because a wrong prefix gives it too.
 pub struct Plan<'a> {
     catalog: Catalog<'a>,
     moment: Moment,
