@@ -106,7 +106,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The log on {{ $labels.instance }} takes more than twice what its groups need"
-          description: "Check that the application calls purge, and that no backup or hold pins segments."
+          description: "Check `background_purge_error`, and that no backup, archiver or hold pins segments."
 
   # For services on `seawall-replica` with its feature `metrics`.
   - name: seawall-replica

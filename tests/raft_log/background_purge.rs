@@ -1,9 +1,13 @@
 //! Background purging frees space and keeps the space bound. Its thread ends before the log closes.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use seawall::groups::{GroupLog, Position};
+use raft::eraftpb::Entry;
+use seawall::groups::{GroupLog, GroupOptions};
+use seawall::io::sim::SimDisk;
 use seawall::raft::{Error, RaftLog, RaftOptions};
+use seawall::{Lsn, Options};
 use seawall_test_support::raft::*;
 
 fn purging() -> RaftOptions {
@@ -80,10 +84,9 @@ fn compaction_alone_triggers_purge() {
 /// Appends 32 MiB to group 1, and drops them again.
 fn append_and_drop(log: &GroupLog) {
     let group = log.group(1).map_or_else(|| log.create_group(1, None), Ok).unwrap();
-    let (indexes, ticket) = group.append(&vec![vec![7; 1 << 20]; 32]).unwrap();
-    ticket.wait().unwrap();
+    (0..32).for_each(|_| drop(group.append(&[vec![7; 1 << 20]]).unwrap()));
     let mut batch = log.batch();
-    batch.purge(1, Position { index: indexes.end - 1, term: 0 }).unwrap();
+    batch.purge(1, group.last().unwrap().unwrap()).unwrap();
     log.commit(batch).unwrap();
 }
 
@@ -102,6 +105,59 @@ fn a_program_that_runs_only_briefly_frees_space_too() {
         append_and_drop(&GroupLog::open(dir.path()).unwrap());
     }
     assert!(GroupLog::open(dir.path()).unwrap().wal().first_lsn().get() > 64 << 20);
+}
+
+/// The purge's budget follows the bytes that were appended since the open.
+#[test]
+fn brief_runs_keep_the_bound_beside_a_lagging_group() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || GroupOptions::new().wal(Options::new().segment_size(4 << 20)).open(dir.path()).unwrap();
+    let lagging = open().create_group(2, None).unwrap();
+    (0..80).for_each(|_| drop(lagging.append(&[vec![7; 1 << 20]]).unwrap()));
+    drop(lagging);
+    for _ in 0..8 {
+        append_and_drop(&open());
+    }
+    let space = open().space().unwrap();
+    assert!(space.disk_bytes < 2 * space.live_bytes + (48 << 20), "{} MiB", space.disk_bytes >> 20);
+}
+
+#[test]
+fn a_small_log_frees_a_full_disk_with_the_default_options() {
+    let disk = SimDisk::new();
+    disk.set_space(Some(4 << 20));
+    let wal = Options::new().segment_size(256 << 10);
+    let log = GroupOptions::new().wal(wal).open_on(Arc::new(disk)).unwrap();
+    let group = log.create_group(1, None).unwrap();
+    let append = || group.append(&[vec![7; 50_000]]).map(|(_, ticket)| ticket.wait().unwrap());
+    while append().is_ok() {}
+    let mut batch = log.batch();
+    batch.purge(1, group.last().unwrap().unwrap()).unwrap();
+    log.commit(batch).unwrap();
+    eventually("an append", || append().is_ok());
+}
+
+/// The undo of a repair needs the segments that the log had before.
+#[test]
+fn an_open_that_marks_a_large_log_frees_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
+    log.create_group(1, conf(&[1, 2, 3])).unwrap();
+    let _hold = log.wal().hold(Lsn::ZERO).unwrap();
+    // Each entry replaces the one before it.
+    for term in 1..=17 {
+        let mut batch = log.batch();
+        batch.append(1, &[Entry { data: vec![7; 8 << 20].into(), ..entry(1, term) }]).unwrap();
+        log.commit(batch).unwrap();
+    }
+    log.close().unwrap();
+    std::fs::write(dir.path().join("lost-data"), []).unwrap();
+    for _ in 0..2 {
+        let log = RaftLog::open(dir.path()).unwrap();
+        assert!(log.group(1).unwrap().recovered().forgotten.is_some());
+        assert_eq!(log.wal().first_lsn(), Lsn::ZERO);
+        log.close().unwrap();
+    }
 }
 
 /// The negative control of the tests with the option.

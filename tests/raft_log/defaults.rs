@@ -25,13 +25,7 @@ fn the_defaults_of_a_log_are_unchanged() {
     assert_defaults(RaftOptions::new(), &of_the_log);
     assert_defaults(
         RaftOptions::new(),
-        &[
-            "relocate: 8388608",
-            "background: WhenLarge",
-            "scrub: None",
-            "snapshot_chunk: 1048576",
-            "snapshots: Kept",
-        ],
+        &["relocate: 8388608", "every: None", "scrub: None", "snapshot_chunk: 1048576", "snapshots: Kept"],
     );
 }
 

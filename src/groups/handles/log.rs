@@ -346,7 +346,12 @@ impl GroupLog {
         self.shared.start_purger()
     }
 
-    /// Keeps the log's growth from starting the purge thread.
+    /// Lets later writes start the purge thread.
+    pub(crate) fn purge_when_large(&self) {
+        self.shared.purge_when_large();
+    }
+
+    /// Keeps writes from starting the purge thread.
     pub(crate) fn leave_purges_to_caller(&self) {
         self.shared.leave_purges_to_caller();
     }
@@ -500,6 +505,7 @@ impl GroupOptions {
         })?;
         log.shared.store().protect_raft_directory();
         self.scrubbing().map_or(Ok(()), |schedule| log.start_scrubber(schedule, None))?;
+        log.purge_when_large();
         Ok(log)
     }
 }

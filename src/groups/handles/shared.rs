@@ -4,15 +4,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::scrubber::Scrubber;
-use crate::groups::purge::purger::{FirstPurge, Purger, WriteKind};
+use crate::groups::purge::purger::{AtStop, Purger, WriteKind};
 use crate::groups::purge::{Purged, purge};
 use crate::groups::store::Store;
 use crate::groups::store::batch::WriteBatch;
 use crate::groups::types::error::{Error, Result};
-use crate::groups::types::options::BackgroundPurge;
 use crate::groups::types::state::State;
 use crate::util::trace::event;
 use crate::{Flush, Lsn, SubmitOptions, Ticket, Wait, Wal};
+
+/// A value of [`PurgerSlot::starts_at`].
+const NEVER: u64 = u64::MAX;
 
 /// The size at which a log starts its purge thread by itself. With the default segment size, a
 /// smaller log is within its bound on space whatever it holds, so it can do without the thread.
@@ -21,7 +23,7 @@ const PURGED_FROM: u64 = 128 << 20;
 /// The place of a purge thread that may start later.
 struct PurgerSlot {
     purger: OnceLock<Purger>,
-    /// The write that reaches this LSN starts the thread. `u64::MAX` if none does.
+    /// The write that reaches this LSN starts the thread, and so does one that finds the disk full.
     starts_at: AtomicU64,
 }
 
@@ -55,14 +57,11 @@ impl Shared {
         after_purge: Option<AfterPurge>,
     ) -> Result<Shared> {
         let scrubber = has_threads.then(|| Arc::new(Scrubber::new(store.wal.opener().clone())));
-        let starts_at = AtomicU64::new(match store.limits.background {
-            BackgroundPurge::WhenLarge => store.wal.first_lsn().get().saturating_add(PURGED_FROM),
-            BackgroundPurge::Every(_) | BackgroundPurge::Never => u64::MAX,
-        });
+        let starts_at = AtomicU64::new(NEVER);
         let purger = has_threads.then(|| Arc::new(PurgerSlot { purger: OnceLock::new(), starts_at }));
         let shared = Shared { scrubber, purger, store, after_purge };
-        if let BackgroundPurge::Every(step) = shared.store.limits.background {
-            shared.spawn_purger(step, FirstPurge::WhenDue)?;
+        if let Some(step) = shared.store.limits.every {
+            shared.spawn_purger(step, AtStop::Skip)?;
         }
         Ok(shared)
     }
@@ -71,45 +70,60 @@ impl Shared {
     /// follows soon, because earlier opens of the log may have left it due.
     pub(in crate::groups) fn start_purger(&self) -> Result<()> {
         if self.purger().is_none() {
-            self.spawn_purger(self.store.wal.max_batch_size(), FirstPurge::WhenDue)?;
+            self.spawn_purger(self.store.wal.max_batch_size(), AtStop::Skip)?;
             self.request_purge();
         }
         Ok(())
     }
 
-    /// Keeps the log's growth from starting the purge thread.
+    /// Lets later writes start the purge thread. An open calls this after its own writes, and an
+    /// offline change never does, because the undo of a repair needs the old segments.
+    pub(in crate::groups) fn purge_when_large(&self) {
+        self.start_purger_at(self.store.wal.first_lsn().get().saturating_add(PURGED_FROM));
+    }
+
+    /// Keeps writes from starting the purge thread.
     pub(in crate::groups) fn leave_purges_to_caller(&self) {
+        self.start_purger_at(NEVER);
+    }
+
+    fn start_purger_at(&self, lsn: u64) {
         if let Some(slot) = &self.purger {
-            slot.starts_at.store(u64::MAX, Ordering::Relaxed);
+            slot.starts_at.store(lsn, Ordering::Relaxed);
         }
     }
 
-    /// Tells the purge thread of a write, or starts that thread if the log has become large.
-    fn note_write(&self, end: Lsn, batch: &WriteBatch) {
+    /// Starts the purge thread if it is due at `end`. Of several writers, only one does that.
+    fn start_purger_if_due(&self, end: u64) {
         let Some(slot) = &self.purger else { return };
-        if let Some(purger) = slot.purger.get() {
-            let write = if batch.frees_space() { WriteKind::FreesSpace } else { WriteKind::Ordinary };
-            purger.submitted(end, write);
-            return;
-        }
-        // Only one of several writers starts the thread.
-        let claim = |at: u64| (end.get() >= at).then_some(u64::MAX);
+        let claim = |at: u64| (at != NEVER && end >= at).then_some(NEVER);
         if slot.starts_at.try_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_err() {
             return;
         }
-        if let Err(e) = self.spawn_purger(self.store.wal.max_batch_size(), FirstPurge::AtOnce) {
-            // The write has succeeded, so it cannot return this error. A later write tries again.
-            event!(warn, target: "seawall::groups", error = e.to_string(), "the purge thread did not start");
-            slot.starts_at.store(end.get().saturating_add(PURGED_FROM), Ordering::Relaxed);
+        let wal = &self.store.wal;
+        match self.spawn_purger(wal.max_batch_size(), AtStop::Purge) {
+            Ok(()) => self.request_purge(),
+            // The write has its own outcome, and cannot return this error. A later one tries again.
+            Err(e) => {
+                event!(warn, target: "seawall::groups", error = e.to_string(), "the purge thread did not start");
+                self.start_purger_at(wal.next_lsn().get().saturating_add(PURGED_FROM));
+            }
         }
     }
 
-    fn spawn_purger(&self, step: u64, first: FirstPurge) -> Result<()> {
+    /// Tells the purge thread of a write that ends at `end`.
+    fn note_write(&self, end: Lsn, batch: &WriteBatch) {
+        let Some(purger) = self.purger() else { return self.start_purger_if_due(end.get()) };
+        let write = if batch.frees_space() { WriteKind::FreesSpace } else { WriteKind::Ordinary };
+        purger.submitted(end, write);
+    }
+
+    fn spawn_purger(&self, step: u64, at_stop: AtStop) -> Result<()> {
         let Some(slot) = &self.purger else { return Ok(()) };
         let of_thread = Shared { scrubber: None, purger: None, ..self.clone() };
         let purge = move || of_thread.purge()?.unreadable.map_or(Ok(()), |e| Err(e.into()));
         // If another caller was faster, dropping this thread's handle stops it.
-        drop(slot.purger.set(Purger::start(&self.store.wal, step, first, purge)?));
+        drop(slot.purger.set(Purger::start(&self.store.wal, step, at_stop, purge)?));
         Ok(())
     }
 
@@ -157,8 +171,12 @@ impl Shared {
             return Err(Error::ForeignBatch);
         }
         let submitted = batch.submit(how, wait, lost);
-        if submitted.as_ref().is_err_and(Error::is_full) && batch.asks_for_reserve() {
-            self.request_purge();
+        if submitted.as_ref().is_err_and(Error::is_full) {
+            if self.purger().is_none() {
+                self.start_purger_if_due(u64::MAX);
+            } else if batch.asks_for_reserve() {
+                self.request_purge();
+            }
         }
         let ticket = submitted?;
         if let Some(ticket) = &ticket {

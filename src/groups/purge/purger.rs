@@ -3,8 +3,7 @@
 //! ```text
 //!   submit ── a segment's worth appended since the last purge ─────────────> purge
 //!        └─── the batch purges or removes: space can be freed ─── DELAY ───> purge
-//!   start in a log that has grown large without the thread ────────────────> purge
-//!   close, or the last handle is dropped ──> stop, join
+//!   close, or the last handle is dropped ──> [a pending purge] ──> stop, join
 //! ```
 //!
 //! **Invariants.** Every public handle owns the [`Purger`], but the thread's own handle does not.
@@ -40,12 +39,12 @@ pub(in crate::groups) enum WriteKind {
     FreesSpace,
 }
 
-/// When a new thread purges for the first time.
+/// What becomes of a purge that is pending when the thread is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::groups) enum FirstPurge {
-    WhenDue,
-    /// Even if the log is being closed, or a program that runs only briefly would never purge.
-    AtOnce,
+pub(in crate::groups) enum AtStop {
+    Skip,
+    /// The close waits for it. Otherwise a program that runs only briefly would never purge.
+    Purge,
 }
 
 /// The purge schedule.
@@ -74,7 +73,7 @@ impl Purger {
     pub(in crate::groups) fn start(
         wal: &Wal,
         step: u64,
-        first: FirstPurge,
+        at_stop: AtStop,
         purge: impl Fn() -> Result<()> + Send + 'static,
     ) -> Result<Purger> {
         let schedule = Schedule {
@@ -86,7 +85,7 @@ impl Purger {
         let worker = Worker::new(wal.opener().clone(), schedule);
         let of_thread = wal.clone();
         worker
-            .start("seawall-purge", move |schedule| schedule.run(&of_thread, first, &purge))
+            .start("seawall-purge", move |schedule| schedule.run(&of_thread, at_stop, &purge))
             .map_err(crate::Error::at("start a thread for", wal.disk().path()))?;
         Ok(Purger { worker })
     }
@@ -100,6 +99,10 @@ impl Purger {
             return;
         }
         let mut state = schedule.state.lock();
+        // Otherwise a steady writer would keep a stopping thread purging.
+        if state.stop {
+            return;
+        }
         if appended {
             schedule.due.store(u64::MAX, Ordering::Relaxed);
             state.appended = true;
@@ -141,9 +144,8 @@ impl Stop for Schedule {
 }
 
 impl Schedule {
-    fn run(&self, wal: &Wal, first: FirstPurge, purge: &dyn Fn() -> Result<()>) {
-        let mut is_due = first == FirstPurge::AtOnce || self.wait_until_due();
-        while is_due {
+    fn run(&self, wal: &Wal, at_stop: AtStop, purge: &dyn Fn() -> Result<()>) {
+        while self.wait_until_due(at_stop) {
             let purged = purge();
             if let Err(e) = &purged {
                 event!(warn, target: "seawall::groups", error = e.to_string(), "purge failed or met an unreadable entry");
@@ -152,13 +154,11 @@ impl Schedule {
             let next = wal.next_lsn().get().saturating_add(self.step);
             self.due.store(next, Ordering::Relaxed);
             state.last_error = purged.err();
-            drop(state);
-            is_due = self.wait_until_due();
         }
     }
 
     /// Waits until a purge is due. Returns `false` when the thread should exit.
-    fn wait_until_due(&self) -> bool {
+    fn wait_until_due(&self, at_stop: AtStop) -> bool {
         let mut state = self.state.lock();
         while !state.stop {
             let now = Instant::now();
@@ -172,6 +172,9 @@ impl Schedule {
                 None => self.wake.wait(&mut state),
             }
         }
-        false
+        let is_pending = state.appended || state.freed.is_some();
+        state.appended = false;
+        state.freed = None;
+        is_pending && at_stop == AtStop::Purge
     }
 }

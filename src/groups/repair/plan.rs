@@ -509,8 +509,7 @@ impl RepairPlan {
             wal.close()?;
             return Ok(done);
         }
-        let options =
-            GroupOptions::new().wal(options.clone()).allow_other_records(true).without_background_purge();
+        let options = GroupOptions::new().wal(options.clone()).allow_other_records(true);
         let log = GroupLog::open_for::<Error>(
             &options,
             |_, _| Ok(None),

@@ -7,17 +7,6 @@ use crate::Options;
 /// Default limit on the bytes relocated by one purge.
 const RELOCATE: u64 = 8 << 20;
 
-/// When the purge thread starts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::groups) enum BackgroundPurge {
-    /// Once the log has grown so much that a purge can matter.
-    WhenLarge,
-    /// At the open. The thread purges each time this many bytes have been appended.
-    Every(u64),
-    /// The log is open for an offline change, whose undo needs the old segments.
-    Never,
-}
-
 /// Limits of a purge.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups) struct PurgeLimits {
@@ -25,7 +14,9 @@ pub(in crate::groups) struct PurgeLimits {
     pub(in crate::groups) relocate: u64,
     /// A group with more live bytes than this is listed in `PurgeReport::over_limit`.
     pub(in crate::groups) group: u64,
-    pub(in crate::groups) background: BackgroundPurge,
+    /// The background thread starts at the open, and purges each time this many bytes have been
+    /// appended.
+    pub(in crate::groups) every: Option<u64>,
     /// Whether to open a log that has records but never had a group. A purge frees those records.
     pub(in crate::groups) free_others: bool,
 }
@@ -33,7 +24,7 @@ pub(in crate::groups) struct PurgeLimits {
 impl PurgeLimits {
     pub(in crate::groups) fn check(self) -> crate::Result<PurgeLimits> {
         let refuse = |what: &str| Err(crate::Error::InvalidOptions { what: what.to_owned() });
-        if self.background == BackgroundPurge::Every(0) {
+        if self.every == Some(0) {
             return refuse(
                 "purge_in_background is 0, so the thread would never rest; a segment's size is a good value",
             );
@@ -47,12 +38,7 @@ impl PurgeLimits {
 
 impl Default for PurgeLimits {
     fn default() -> Self {
-        PurgeLimits {
-            relocate: RELOCATE,
-            group: u64::MAX,
-            background: BackgroundPurge::WhenLarge,
-            free_others: false,
-        }
+        PurgeLimits { relocate: RELOCATE, group: u64::MAX, every: None, free_others: false }
     }
 }
 
@@ -123,15 +109,15 @@ impl GroupOptions {
     /// Starts the purge thread at the open, and lets it purge each time `bytes` have been appended.
     /// A value above the segment size raises disk usage by the difference.
     ///
-    /// By default the thread starts once the log has grown to 128 MiB, and purges after each
-    /// segment's worth of writes. Either way it also purges half a second after entries are dropped
-    /// or groups removed, and it leaves out a purge that the application has made meanwhile. Its
-    /// errors are available from
+    /// By default the thread starts with the first write that finds the log at 128 MiB or the disk
+    /// full. It then purges after each segment's worth of writes, and a purge that is pending at
+    /// the close still runs. Either way it also purges half a second after entries are dropped or
+    /// groups removed, unless the application has purged meanwhile. Its errors are available from
     /// [`GroupLog::background_purge_error`](crate::groups::GroupLog::background_purge_error).
     /// A log that runs without threads purges only when the application asks.
     #[must_use]
     pub fn purge_in_background(mut self, bytes: u64) -> Self {
-        self.purge.background = BackgroundPurge::Every(bytes);
+        self.purge.every = Some(bytes);
         self
     }
 
@@ -160,7 +146,7 @@ impl GroupOptions {
 
     /// Disables the background purge thread.
     pub(crate) fn without_background_purge(mut self) -> Self {
-        self.purge.background = BackgroundPurge::Never;
+        self.purge.every = None;
         self
     }
 

@@ -619,6 +619,7 @@ impl RaftOptions {
             RaftShared::open(&self, |below, summarizer, accept| below.open_if(disk, summarizer, accept))
                 .map_err(|e| self.explain_missing_log(e))?;
         let log = RaftLog::opened(shared)?;
+        log.shared.log().purge_when_large();
         if let Some(schedule) = self.groups()?.scrubbing() {
             log.scrub_in_background(schedule.bytes_per_second, schedule.interval)?;
         }

@@ -14,7 +14,7 @@ pub fn free_address() -> String {
         std::mem::forget(reservation);
         Some(address.to_string())
     };
-    // Each process begins elsewhere, so that it does not meet the clients of one that has just ended.
+    // Each process begins elsewhere, to avoid the clients of one that has just ended.
     let first = 12_000 + (std::process::id() % 150) as u16 * 100;
     (first..28_000).find_map(reserve).expect("a loopback port is free")
 }

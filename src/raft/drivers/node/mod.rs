@@ -102,6 +102,10 @@ impl Node {
         storage.shared().check_opener()?;
         let group = storage.id();
         config.validate(group)?;
+        // A host purges from a task of its own.
+        if config.is_hosted {
+            storage.shared().log().leave_purges_to_caller();
+        }
         let config = config.clamp_to_log(storage.shared().wal());
         let drive = claim(&config.raft, &storage, config.is_hosted)
             .map_err(NodeError::of_start)?
@@ -109,12 +113,8 @@ impl Node {
         let is_hosted = config.is_hosted;
         let storage = if config.retains_entries { storage.retaining_entries() } else { storage };
         let node = Node::start(config, &storage.fetching(), &Arc::new(drive))?;
-        let log = node.storage().shared().log();
-        // A host purges from a task of its own.
-        if is_hosted {
-            log.leave_purges_to_caller();
-        } else {
-            log.start_purger().map_err(crate::raft::Error::from)?;
+        if !is_hosted {
+            node.storage().shared().log().start_purger().map_err(crate::raft::Error::from)?;
         }
         Ok(node)
     }
