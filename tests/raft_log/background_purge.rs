@@ -130,10 +130,14 @@ fn a_small_log_frees_a_full_disk_with_the_default_options() {
     let log = GroupOptions::new().wal(wal).open_on(Arc::new(disk)).unwrap();
     let group = log.create_group(1, None).unwrap();
     let append = || group.append(&[vec![7; 50_000]]).map(|(_, ticket)| ticket.wait().unwrap());
+    let hold = log.wal().hold(Lsn::ZERO).unwrap();
     while append().is_ok() {}
     let mut batch = log.batch();
     batch.purge(1, group.last().unwrap().unwrap()).unwrap();
     log.commit(batch).unwrap();
+    // The purge that follows the commit finds nothing to free, so a refusal must ask for another.
+    std::thread::sleep(Duration::from_millis(700));
+    drop(hold);
     eventually("an append", || append().is_ok());
 }
 

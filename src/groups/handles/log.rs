@@ -464,7 +464,8 @@ impl GroupLog {
         &self.shared.store().wal
     }
 
-    /// Syncs all submitted batches and closes the log. Later calls on any handle fail.
+    /// Syncs all submitted batches and closes the log. Later calls on any handle fail. The call
+    /// waits for a [background purge](GroupOptions::purge_in_background) that is pending.
     ///
     /// # Errors
     /// [`Error::Log`] when the last writes fail.

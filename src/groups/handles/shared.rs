@@ -95,7 +95,7 @@ impl Shared {
 
     /// Starts the purge thread if it is due at `end`. Of several writers, only one does that.
     fn start_purger_if_due(&self, end: u64) {
-        let Some(slot) = &self.purger else { return };
+        let Some(slot) = self.purger.as_deref().filter(|slot| slot.purger.get().is_none()) else { return };
         let claim = |at: u64| (at != NEVER && end >= at).then_some(NEVER);
         if slot.starts_at.try_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_err() {
             return;
@@ -172,11 +172,8 @@ impl Shared {
         }
         let submitted = batch.submit(how, wait, lost);
         if submitted.as_ref().is_err_and(Error::is_full) {
-            if self.purger().is_none() {
-                self.start_purger_if_due(u64::MAX);
-            } else if batch.asks_for_reserve() {
-                self.request_purge();
-            }
+            self.start_purger_if_due(u64::MAX);
+            self.request_purge();
         }
         let ticket = submitted?;
         if let Some(ticket) = &ticket {
@@ -185,7 +182,7 @@ impl Shared {
         Ok(ticket)
     }
 
-    /// Wakes the purge thread after a refused write, so that it refills the reserve for the next.
+    /// Wakes the purge thread, so that it frees space and refills the reserve for the next write.
     pub(in crate::groups) fn request_purge(&self) {
         if let Some(purger) = self.purger() {
             purger.submitted(self.store.wal.next_lsn(), WriteKind::FreesSpace);

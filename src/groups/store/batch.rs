@@ -620,10 +620,6 @@ impl WriteBatch {
         }
     }
 
-    pub(in crate::groups) fn asks_for_reserve(&self) -> bool {
-        self.reserve.purpose(&self.staged).is_some()
-    }
-
     /// Whether the batch is small and frees space.
     pub(in crate::groups) fn frees_space(&self) -> bool {
         frees_space(&self.staged)

@@ -109,10 +109,12 @@ impl GroupOptions {
     /// Starts the purge thread at the open, and lets it purge each time `bytes` have been appended.
     /// A value above the segment size raises disk usage by the difference.
     ///
-    /// By default the thread starts with the first write that finds the log at 128 MiB or the disk
-    /// full. It then purges after each segment's worth of writes, and a purge that is pending at
-    /// the close still runs. Either way it also purges half a second after entries are dropped or
-    /// groups removed, unless the application has purged meanwhile. Its errors are available from
+    /// By default the thread starts with a write that finds the disk full, or once the log's size
+    /// at the open and the later writes add up to 128 MiB. It then purges after each segment's
+    /// worth of writes, and a purge that is pending at the close still runs.
+    ///
+    /// Either way it also purges half a second after entries are dropped, groups are removed or a
+    /// write is refused for space, unless the application has purged meanwhile. Its errors are in
     /// [`GroupLog::background_purge_error`](crate::groups::GroupLog::background_purge_error).
     /// A log that runs without threads purges only when the application asks.
     #[must_use]
