@@ -2,7 +2,7 @@ use raft::{Config, RawNode};
 use seawall::raft::slog::Logger;
 use seawall::raft::{GroupStorage, ReadyLoop, Result, SafeStorage, Work};
 
-/// The entries that stay in the log at a checkpoint, for members that lag a little.
+/// At least so many entries stay in the log at a checkpoint, for members that lag a little.
 const KEEP: u64 = 10;
 
 pub struct Member {
