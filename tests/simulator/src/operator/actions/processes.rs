@@ -122,8 +122,9 @@ impl Step {
         let count = self.random.one_of([1, usize::MAX]);
         for server in self.random.sample(old, count) {
             self.begin(server.site);
-            shut_down(server, GRACE_PERIOD).await;
+            // Another action may start the host again during its shutdown.
             server.state().application_version = NEWEST_VERSION;
+            shut_down(server, GRACE_PERIOD).await;
             self.world.start_server(server);
             sleep(self.random.millis(100..=3000)).await;
         }
