@@ -69,7 +69,8 @@ impl Step {
 
     async fn store_address(&mut self, server: &Server, address: &str) -> Option<()> {
         let id = server.id;
-        for group in self.world.groups_on(server) {
+        let groups = self.world.groups_on(server);
+        for &group in &groups {
             let process = self.world.pick_member(group, &mut self.random)?;
             let address = address.to_owned();
             report::called("Replica::set_address");
@@ -78,8 +79,11 @@ impl Step {
             })
             .await??;
         }
+        // A host that shares no group keeps the old address, and would store it in a later one.
+        let has_learned = |other: &Server| groups.iter().any(|group| group.is_placed_on(other.id));
+        let is_known = self.world.servers.iter().all(has_learned);
         let mut state = server.state();
-        state.is_address_stored = state.address == address;
+        state.is_address_stored = is_known && state.address == address;
         Some(())
     }
 
