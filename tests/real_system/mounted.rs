@@ -250,7 +250,10 @@ fn queue_drains(kind: &str) -> Result<(), Failed> {
                 log = GroupLog::open(&place)?;
             }
         }
-        if index % 100 == 0 && log.purge()?.segments_freed > 0 {
+        if index % 100 == 0 {
+            log.purge()?;
+        }
+        if log.wal().first_lsn() > oldest {
             break;
         }
     }
@@ -267,7 +270,9 @@ fn seventy_compactions(kind: &str) -> Result<(), Failed> {
     if !mounted.leave(1500 << 10) {
         return Err("the file system cannot be filled".into());
     }
-    let log = GroupOptions::new().wal(Options::new().segment_size(256 << 10)).open(mounted.at.join("log"))?;
+    // With threads, the log would purge between the compactions.
+    let wal = Options::new().segment_size(256 << 10).threads(false);
+    let log = GroupOptions::new().wal(wal).open(mounted.at.join("log"))?;
     let queue = log.create_group(0, None)?;
     while let Ok((_, ticket)) = queue.append(&[[7; 3000]; 30]) {
         ticket.wait()?;
@@ -300,8 +305,10 @@ fn checkpoint_without_a_free_byte(kind: &str) -> Result<(), Failed> {
         }
     }
     fill_up(&mounted.at.join("ballast"))?;
+    let oldest = log.wal().first_lsn();
     ready_loop.checkpoint(&raw, applied, [1; 100], 0)?;
-    assert!(log.purge()?.segments_freed > 0);
+    log.purge()?;
+    assert!(log.wal().first_lsn() > oldest);
     Ok(())
 }
 

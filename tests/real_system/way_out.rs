@@ -87,6 +87,15 @@ fn checkpoint(log: &RaftLog, state: usize) -> seawall::raft::Result<()> {
     log.group(1).unwrap().checkpoint(last_index(log), &conf(&[1]), vec![1; state], 0)
 }
 
+/// The log's own thread may free the segments before the explicit purge does.
+fn free_by_checkpoint(log: &RaftLog, state: usize) -> Result<(), Failed> {
+    let oldest = log.wal().first_lsn();
+    checkpoint(log, state)?;
+    log.purge()?;
+    assert!(log.wal().first_lsn() > oldest);
+    Ok(())
+}
+
 /// The log's segments grow large, and then get small again as the disk fills.
 fn filled_by_one_group(mounted: &Mounted) -> Result<RaftLog, Failed> {
     let log = open(&mounted.path().join("log"))?;
@@ -100,8 +109,7 @@ fn filled_by_one_group(mounted: &Mounted) -> Result<RaftLog, Failed> {
 fn reserve_lends_to_a_state_of_2_mb(kind: &str) -> Result<(), Failed> {
     let mounted = volume(kind, 0, 100 * MIB)?;
     let log = filled_by_one_group(&mounted)?;
-    checkpoint(&log, 2_000_000)?;
-    assert!(log.purge()?.segments_freed > 0);
+    free_by_checkpoint(&log, 2_000_000)?;
     Ok(append(&log, 5)?)
 }
 
@@ -119,8 +127,7 @@ fn ballast_makes_space_for_a_state_of_50_mb(kind: &str) -> Result<(), Failed> {
     let log = open(&mounted.path().join("log"))?;
     // A member that is started again appends an entry before it can save a checkpoint.
     append(&log, 1)?;
-    checkpoint(&log, STATE)?;
-    assert!(log.purge()?.segments_freed > 0);
+    free_by_checkpoint(&log, STATE)?;
     Ok(append(&log, 5)?)
 }
 
@@ -145,8 +152,7 @@ fn ballast_makes_space_after_ten_restarts(kind: &str) -> Result<(), Failed> {
     }
     mounted.remove("ballast")?;
     let log = open(&dir)?;
-    checkpoint(&log, 100)?;
-    assert!(log.purge()?.segments_freed > 0);
+    free_by_checkpoint(&log, 100)?;
     Ok(append(&log, 5)?)
 }
 
@@ -198,12 +204,14 @@ fn write_queues(log: &GroupLog) {
 }
 
 fn drop_everything_and_append(log: GroupLog) {
+    let oldest = log.wal().first_lsn();
     for queue in 0..QUEUES {
         let mut batch = log.batch();
         batch.purge(queue, log.group(queue).unwrap().last().unwrap().unwrap()).unwrap();
         log.commit(batch).unwrap();
     }
-    assert!(log.purge().unwrap().segments_freed > 0);
+    log.purge().unwrap();
+    assert!(log.wal().first_lsn() > oldest);
     assert!(append_to_queue(&log, 0));
     log.close().unwrap();
 }

@@ -78,12 +78,15 @@ pub fn snapshot_of(group: &GroupStorage) -> u64 {
 
 /// Compacts each group to its snapshot, and frees the resulting space.
 pub fn compact_and_purge(log: &RaftLog) -> usize {
+    // The log's own thread may free the segments before the explicit purge does.
+    let before = log.wal().segments();
     let mut batch = log.batch();
     for id in log.groups() {
         batch.compact(id, snapshot_of(&log.group(id).unwrap())).unwrap();
     }
     log.commit(batch).unwrap();
-    log.purge().unwrap().segments_freed
+    log.purge().unwrap();
+    before.iter().filter(|segment| segment.first_lsn < log.wal().first_lsn()).count()
 }
 
 /// Saves a snapshot of each group at its present index.
