@@ -138,7 +138,8 @@ fn a_small_log_frees_a_full_disk_with_the_default_options() {
     // The purge that follows the commit finds nothing to free, so a refusal must ask for another.
     std::thread::sleep(Duration::from_millis(700));
     drop(hold);
-    eventually("an append", || append().is_ok());
+    // The piece of the reserve that took the commit has space for a few appends only.
+    (0..30).for_each(|_| eventually("an append", || append().is_ok()));
 }
 
 /// The undo of a repair needs the segments that the log had before.
