@@ -317,7 +317,9 @@ fn checkpoint_without_a_free_byte(kind: &str) -> Result<(), Failed> {
 fn many_checkpoints(kind: &str) -> Result<(), Failed> {
     const GROUPS: u64 = 300;
     let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
-    let log = RaftOptions::new().first_start(true).open(mounted.at.join("log"))?;
+    // With threads, the log would purge between the checkpoints, so that none is refused.
+    let wal = Options::new().threads(false);
+    let log = RaftOptions::new().first_start(true).wal(wal).open(mounted.at.join("log"))?;
     let mut batch = log.batch();
     (0..GROUPS).try_for_each(|group| batch.create_group(group, &conf(&[1])))?;
     log.commit(batch)?;
