@@ -15,7 +15,7 @@ use crate::groups::types::position::Position;
 use crate::groups::types::raft_signature::{
     HARD_STATE, MARK, MEMBER_ID, is_of_openraft, is_of_raft, mark_of,
 };
-use crate::{Flush, LostData};
+use crate::{Flush, LostData, SubmitOptions, Ticket, Wait};
 
 /// The value of [`MARK`] while no leader has said how much the member must catch up.
 const NOT_FINAL: [u8; 1] = [0];
@@ -129,16 +129,21 @@ impl GroupLog {
 
     fn submit_if_large(&self, batch: &mut WriteBatch) -> Result<()> {
         if batch.size_in_log() > self.wal().max_batch_size() / 2 {
-            batch.allow_reserve();
-            drop(self.submit_with(std::mem::replace(batch, self.batch()), Flush::WithNext)?);
+            drop(self.submit_marks(std::mem::replace(batch, self.batch()), Flush::WithNext)?);
         }
         Ok(())
     }
 
-    /// A log must open on a full disk, or nothing could free its space.
-    fn commit_marks(&self, mut last: WriteBatch) -> Result<()> {
-        last.allow_reserve();
-        self.commit(last)?;
+    fn commit_marks(&self, last: WriteBatch) -> Result<()> {
+        self.submit_marks(last, Flush::ByCaller)?.wait()?;
         self.sync()
+    }
+
+    /// Marks make no purge due, because the undo of an earlier repair needs the old segments.
+    fn submit_marks(&self, mut batch: WriteBatch, flush: Flush) -> Result<Ticket> {
+        self.wal().opener().check()?;
+        // A log must open on a full disk, or nothing could free its space.
+        batch.allow_reserve();
+        Wait::block(|wait| batch.submit(SubmitOptions::new().flush(flush), wait, &mut |_, _| {}))
     }
 }

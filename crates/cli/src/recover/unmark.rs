@@ -87,8 +87,7 @@ fn remove_known(dir: &Path, unknown: &mut Vec<u64>) -> Result<(), Failure> {
 fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure> {
     let view = open_log_view::open_damaged(dir)?;
     let kind = space_usage::kind(dir, &view);
-    // Without threads the log does not purge, which would keep an earlier repair from being undone.
-    let options = purge::options(&view).threads(false);
+    let options = purge::options(&view);
     drop(view);
     let unmarked;
     if kind == Kind::Raft {
