@@ -26,9 +26,6 @@ pub(crate) struct Args {
     /// The log's standby directory, if it is no longer at the path that the log records
     #[arg(long, value_name = "DIR")]
     standby: Option<PathBuf>,
-    /// Has no effect: an incomplete check always fails
-    #[arg(long = "complete", hide = true)]
-    _complete: bool,
 }
 
 /// The result of verifying a log.

@@ -19,7 +19,7 @@ pub(super) async fn run(
     let group = cluster.group(id)?;
     if !group.is_partition() {
         return Err(Failure::Undone(format!(
-            "group {id} is not one of `Partitions`, or its hosts need an upgrade, so only the program can delete it"
+            "group {id} is not one of `Partitions`, so only the program can delete it"
         )));
     }
     let hosts: Vec<u64> = group.replicas.keys().copied().collect();

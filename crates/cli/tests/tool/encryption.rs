@@ -130,7 +130,7 @@ fn verify_never_calls_a_log_intact_that_it_could_not_check() {
         site.run(0, &format!("report {dir}"));
         assert!(!std::fs::read_to_string(site.path("seawall-report.html")).unwrap().contains("is intact"));
     }
-    site.says(0, "verify log-1 --complete --key-file keys-1", "the log is intact");
+    site.says(0, "verify log-1 --key-file keys-1", "the log is intact");
 
     std::fs::remove_file(site.path("encoded/superblock")).unwrap();
     site.says(2, "repair encoded --owner 1 --yes", "the groups were not checked");

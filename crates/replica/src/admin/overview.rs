@@ -59,7 +59,6 @@ pub struct PeerOverview {
     /// Why it cannot be reached.
     pub error: Option<String>,
     /// This host has a connection to it. An uncalled peer has neither this nor an error.
-    #[serde(default)]
     pub is_connected: bool,
     /// It votes in a group of this host, and none of its heartbeats has arrived during the call.
     pub is_silent: bool,

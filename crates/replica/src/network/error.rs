@@ -29,8 +29,7 @@ pub(crate) enum Refusal {
     UnknownMember { own: u64, peer: u64 },
     #[error(
         "member {peer} speaks protocol {spoken}, and member {own} only protocol {PROTOCOL}. Restart member {peer} \
-         with the build of member {own}, or with the previous release and `HostOptions::require_init(true)`, \
-         without `max_protocol`: see CHANGELOG.md"
+         with the build of member {own}"
     )]
     OlderProtocol { own: u64, peer: u64, spoken: u8 },
     #[error(

@@ -3,7 +3,7 @@
 //! the API that both have.
 //!
 //! Usage: `member ID DIRECTORY ADDRESS_1 ADDRESS_2 ADDRESS_3`. Each input line gets one output
-//! line. With the environment variable `OLD_PROTOCOL`, the release runs without `require_init`.
+//! line.
 
 use seawall::Options;
 use seawall::raft::RaftOptions;
@@ -14,26 +14,13 @@ fn add(sum: &mut u64, number: u64) -> u64 {
     *sum
 }
 
-/// The release speaks protocol 6 only with this option. Its own method takes precedence.
-#[allow(dead_code)]
-trait RequireInit: Sized {
-    fn require_init(self, _is_on: bool) -> Self {
-        self
-    }
-}
-
-impl RequireInit for HostOptions {}
-
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [id, dir, addresses @ ..] = &args[..] else { return Err("usage: member ID DIR ADDRESS...".into()) };
-    // The last release, which compiles this file too, has no `first_start`.
-    let wal = Options::new().segment_size(1 << 20).create_if_missing(true);
-    let log = RaftOptions::new().node_id(id.parse()?).wal(wal).open(dir)?;
-    let options = HostOptions::new().snapshot_every(10).timeout(std::time::Duration::from_secs(60));
-    let options = options.require_init(std::env::var_os("OLD_PROTOCOL").is_none());
-    let host = options.start(log, (1..).zip(addresses)).await?;
+    let log = RaftOptions::new().node_id(id.parse()?).wal(Options::new().segment_size(1 << 20));
+    let options = HostOptions::new().snapshot_every(10).timeout(std::time::Duration::from_mins(1));
+    let host = options.start_in(dir, log, (1..).zip(addresses)).await?;
     let sum = host.open(1, InMemory::new(0, add)).await?;
     for line in std::io::stdin().lines() {
         let reply = match line?.split_once(' ') {
