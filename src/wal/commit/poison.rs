@@ -10,28 +10,14 @@
 //! | a thread that others wait for has panicked | [`Pipeline::panic_guard`] |
 //! | an invariant of the commit path is violated | [`Pipeline::poison_internal`] |
 
+use std::mem::DropGuard;
+
 use super::pipeline::Pipeline;
 use super::state::State;
 use super::waiter::PoisonedWaiters;
 use crate::error::Error;
 use crate::util::sync::MutexGuard;
 use crate::util::trace::event;
-
-/// Poisons the log if its thread panics, so that nobody waits forever for that thread. Created by
-/// [`Pipeline::panic_guard`].
-pub(super) struct PanicGuard<'a> {
-    pipeline: &'a Pipeline,
-    thread: &'static str,
-}
-
-impl Drop for PanicGuard<'_> {
-    #[inline]
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.pipeline.poison_after_panic(self.thread);
-        }
-    }
-}
 
 impl Pipeline {
     /// Poisons the log. Returns all waiters, which the caller must wake after it has unlocked.
@@ -74,8 +60,13 @@ impl Pipeline {
     /// user callback, the guard poisons the log so that nobody waits forever.
     ///
     /// Create it before taking the commit lock, so that it is dropped after the lock is released.
-    pub(super) fn panic_guard(&self, thread: &'static str) -> PanicGuard<'_> {
-        PanicGuard { pipeline: self, thread }
+    #[inline]
+    pub(super) fn panic_guard(&self, thread: &'static str) -> impl Drop {
+        DropGuard::new(self, move |pipeline| {
+            if std::thread::panicking() {
+                pipeline.poison_after_panic(thread);
+            }
+        })
     }
 
     #[cold]

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::mem::DropGuard;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -34,12 +35,6 @@ pub(super) struct Files {
     pub(super) directory: u64,
     pub(super) records: Vec<Record>,
     pub(super) origin: Option<Arc<Manifest>>,
-}
-
-/// Keeps the log's other archivers from attaching to the same store.
-pub(super) struct Attaching<'a> {
-    log: &'a LogRecords,
-    store: u64,
 }
 
 /// Identifies a store within this process.
@@ -111,17 +106,11 @@ impl LogRecords {
 
     /// Between its claim and its record, an archiver looks like another copy of the log. A second
     /// archiver of the same log would then start a new timeline.
-    pub(super) fn begin_attaching(&self, store: u64) -> Result<Attaching<'_>> {
+    pub(super) fn begin_attaching(&self, store: u64) -> Result<impl Drop> {
         if !locked(&self.attaching).insert(store) {
             let why = "another archiver of this log is starting; run one archiver per log and store";
             return Err(Error::store("claim", "a timeline")(io::Error::other(why)));
         }
-        Ok(Attaching { log: self, store })
-    }
-}
-
-impl Drop for Attaching<'_> {
-    fn drop(&mut self) {
-        locked(&self.log.attaching).remove(&self.store);
+        Ok(DropGuard::new(self, move |log| _ = locked(&log.attaching).remove(&store)))
     }
 }

@@ -1,5 +1,6 @@
 //! The state of another member as this host sees it: address, version, reachability, send queues.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -97,14 +98,6 @@ pub(super) struct Dialed {
     /// Whether the process gives that address as its own.
     pub(super) is_advertised: bool,
     pub(super) start: Start,
-}
-
-pub(super) struct Connected<'a>(&'a Peer);
-
-impl Drop for Connected<'_> {
-    fn drop(&mut self) {
-        self.0.dialed.lock().take();
-    }
 }
 
 struct LaneState {
@@ -215,13 +208,13 @@ impl Peer {
     }
 
     /// Records that the control connection is open, until the guard is dropped.
-    pub(super) fn connected(&self, dialed: Dialed) -> Connected<'_> {
+    pub(super) fn connected(&self, dialed: Dialed) -> impl Drop {
         self.set_error(None);
         if self.dialed.lock().replace(dialed).is_none() {
             // A leader may now correct the address that its group has stored.
             self.generation.fetch_add(1, Ordering::Release);
         }
-        Connected(self)
+        DropGuard::new(self, |peer| *peer.dialed.lock() = None)
     }
 
     /// The start of the process that the control connection leads to, if it is open.
