@@ -196,10 +196,11 @@ fn check_page(page: &[u8; PAGE], magic: u32, len: usize) -> Result<(LogUuid, u32
 /// Whether all bytes are zero.
 #[must_use]
 pub(crate) fn is_zero(bytes: &[u8]) -> bool {
-    // Recovery scans all unused space with this, so compare many bytes at a time.
-    let (many, rest) = bytes.as_chunks::<128>();
+    // Recovery scans all unused space with this. Large arrays are compared by the C library, which
+    // is fast in an unoptimized build too.
+    let (many, rest) = bytes.as_chunks::<1024>();
     let (few, rest) = rest.as_chunks::<16>();
-    many.iter().all(|c| c.as_chunks::<8>().0.iter().fold(0, |all, c| all | u64::from_ne_bytes(*c)) == 0)
+    many.iter().all(|c| c == &[0; 1024])
         && few.iter().all(|c| u128::from_ne_bytes(*c) == 0)
         && rest.iter().all(|b| *b == 0)
 }
@@ -214,12 +215,8 @@ pub fn trim_zeros(bytes: &[u8]) -> &[u8] {
 
 /// Strips trailing chunks of `N` zeros. `N` is a multiple of 8.
 fn trim_zero_chunks<const N: usize>(bytes: &[u8]) -> &[u8] {
-    let all_bits = |chunk: &[u8; N]| {
-        let (words, _) = chunk.as_chunks::<8>();
-        words.iter().fold(0, |all, word| all | u64::from_ne_bytes(*word))
-    };
     let (_, chunks) = bytes.as_rchunks::<N>();
-    let zeros = chunks.iter().rev().take_while(|chunk| all_bits(chunk) == 0).count() * N;
+    let zeros = chunks.iter().rev().take_while(|chunk| *chunk == &[0; N]).count() * N;
     bytes.split_at(bytes.len() - zeros).0
 }
 

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::{Allocated, File};
 use crate::util::size_conversions::in_memory;
+use crate::util::zeros;
 
 /// The alignment of offsets, lengths and buffers that direct I/O needs.
 const ALIGN: usize = 4096;
@@ -61,7 +62,7 @@ impl Uncached {
         // A failed read may have overwritten a part of the memory.
         window.filled = 0..0;
         (self.pace)(len as u64)?;
-        window.memory.resize(WINDOW + ALIGN, 0);
+        zeros::resize(&mut window.memory, WINDOW + ALIGN);
         let skip = window.memory.as_ptr().align_offset(ALIGN);
         let buf = window.memory.get_mut(skip..skip + len).ok_or(io::ErrorKind::OutOfMemory)?;
         let read = read_direct(&*self.file, buf, offset).unwrap_or_else(|| self.file.read_at(buf, offset))?;

@@ -10,3 +10,4 @@ pub(crate) mod size_conversions;
 pub(crate) mod sync;
 pub(crate) mod trace;
 pub(crate) mod yielding;
+pub(crate) mod zeros;

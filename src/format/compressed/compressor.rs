@@ -9,6 +9,7 @@ use crate::format::record::{PLAIN_HEADER, RecordHeader, SplitRecord, split_recor
 use crate::format::{Identity, align_up, crc32};
 use crate::lsn::Lsn;
 use crate::util::size_conversions::{in_header, in_memory};
+use crate::util::zeros;
 
 /// The soft size limit of a piece, the unit that is compressed independently. Above it, a piece
 /// ends where the records' stream id changes, because streams are often read separately.
@@ -60,7 +61,7 @@ impl Compressor {
             to_columns(piece, &mut self.columns)?;
             let most = self.len + get_maximum_output_size(self.columns.len());
             if self.pieces.len() < most {
-                self.pieces.resize(most, 0);
+                zeros::resize(&mut self.pieces, most);
             }
             let (_, place) = self.pieces.split_at_mut(self.len);
             let mut method = LZ4;

@@ -10,6 +10,7 @@
 //! than the 4096 that its block occupies in the log.
 
 use crate::format::block::BLOCK_HEADER;
+use crate::util::zeros;
 
 /// A buffer that has used at most this many bytes is zeroed for reuse. A longer one is truncated
 /// instead, so that only the next block's padding has to be zeroed.
@@ -87,7 +88,7 @@ impl Buffer {
         assert!(len >= self.end, "{} bytes do not fit into {len}", self.end);
         self.bytes.split_at_mut(BLOCK_HEADER).0.copy_from_slice(header);
         if self.bytes.len() < len {
-            self.bytes.resize(len, 0);
+            zeros::resize(&mut self.bytes, len);
         }
         self.padded = len;
     }

@@ -20,6 +20,7 @@ use crate::format::{DATA_START, PAGE};
 use crate::io::read_full_at;
 use crate::lsn::Lsn;
 use crate::util::size_conversions::in_memory;
+use crate::util::zeros;
 
 /// The result of a block lookup.
 #[derive(Clone, Copy, Debug)]
@@ -190,7 +191,7 @@ impl Segment {
         let mut unreadable = 0;
         while end > begin {
             let start = ((end - 1).saturating_sub(len - page) / page * page).max(begin);
-            bytes.resize(in_memory(end - start - align) + BLOCK_HEADER, 0);
+            zeros::resize(&mut bytes, in_memory(end - start - align) + BLOCK_HEADER);
             match read_full_at(&*self.file, &mut bytes, start) {
                 Ok(got) => {
                     let bytes = bytes.get(..got).unwrap_or(&bytes);

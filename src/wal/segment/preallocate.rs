@@ -17,6 +17,7 @@ use crate::format::segment::{Generation, file_name, has_room};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, create_in_place, reuse_in_place, write_all_at};
 use crate::lsn::{Lsn, SegmentId};
+use crate::util::zeros;
 use crate::wal::options::ReadMode;
 use crate::wal::stall_detector::CallTracker;
 
@@ -171,7 +172,7 @@ fn make_ready(
         is_rest_filled = fill(file, path, blank, generation, progress, caller, &mut RealTimer)?;
     }
     let mut pages = generation.encode().to_vec();
-    pages.resize(2 * PAGE, 0);
+    zeros::resize(&mut pages, 2 * PAGE);
     caller.call("write", path, || write_all_at(file, &pages, 0))?;
     caller.call("fsync", path, || file.sync_all())?;
     Ok(is_rest_filled && (is_unprobed || !may_have_gaps))

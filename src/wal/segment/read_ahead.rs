@@ -17,6 +17,7 @@ use super::{Segment, SegmentReader};
 use crate::format::PAGE;
 use crate::io::File as _;
 use crate::util::sync::thread_local;
+use crate::util::zeros;
 
 /// The size of a read after a jump. It costs about as much as the read of a header.
 const MIN_WINDOW: usize = 1 << 10;
@@ -59,7 +60,7 @@ impl Window {
         // The next record may lie behind a block's padding.
         let is_sequential = self.position(segment, offset).is_some_and(|at| at < self.bytes.len() + PAGE);
         let wanted = if is_sequential { 2 * self.bytes.len() } else { 0 };
-        self.bytes.resize(wanted.max(len).clamp(MIN_WINDOW, MAX_WINDOW), 0);
+        zeros::resize(&mut self.bytes, wanted.max(len).clamp(MIN_WINDOW, MAX_WINDOW));
         if let Ok(read) = segment.file.read_at(&mut self.bytes, offset) {
             self.bytes.truncate(read);
         } else {

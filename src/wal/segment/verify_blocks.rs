@@ -16,6 +16,7 @@ use crate::format::{DATA_START, Identity, Invalid, align_up, crc32, is_zero, tri
 use crate::io::{File, read_full_at};
 use crate::lsn::{Lsn, StreamRange};
 use crate::util::size_conversions::{at_most, in_memory};
+use crate::util::zeros;
 
 /// A sliding view of a file, filled by large reads.
 pub(crate) struct Window<'a> {
@@ -63,7 +64,7 @@ impl<'a> Window<'a> {
                 kept = in_memory(have - offset);
                 self.buf.copy_within(in_memory(offset - self.start).., 0);
             }
-            self.buf.resize(len.max(WINDOW).min(room), 0);
+            zeros::resize(&mut self.buf, len.max(WINDOW).min(room));
             self.start = offset;
             let got = read_full_at(self.file, self.buf.split_at_mut(kept).1, offset + kept as u64)?;
             self.buf.truncate(kept + got);

@@ -17,6 +17,7 @@ use crate::io::{Access, Disk, File, Opener, read_exact_at};
 use crate::raft::error::Error as RaftError;
 use crate::raft::store::codec::conf_state::encode_conf;
 use crate::raft::store::state::SnapshotRef;
+use crate::util::zeros;
 use crate::wal::codec::cipher::Keys;
 
 impl SnapshotDir {
@@ -362,7 +363,7 @@ impl SnapshotSource {
         let out_of_memory = || self.failed(io::ErrorKind::OutOfMemory.into());
         let len = usize::try_from(len).map_err(|_| out_of_memory())?;
         bytes.try_reserve_exact(len.saturating_sub(bytes.len())).map_err(|_| out_of_memory())?;
-        bytes.resize(len, 0);
+        zeros::resize(bytes, len);
         Ok(())
     }
 
