@@ -10,9 +10,9 @@ const RUN: &str = "$ cargo run -p seawall-replica --example counter -- ";
 
 /// The example that `cargo test` has built, or else one that is built now.
 fn counter() -> PathBuf {
-    let name = format!("../examples/counter{}", std::env::consts::EXE_SUFFIX);
-    let built = std::env::current_exe().unwrap().parent().unwrap().join(name);
-    if built.exists() {
+    let name = format!("examples/counter{}", std::env::consts::EXE_SUFFIX);
+    let test = std::env::current_exe().unwrap();
+    if let Some(built) = test.ancestors().map(|dir| dir.join(&name)).find(|path| path.is_file()) {
         return built;
     }
     let build = ["build", "--package=seawall-replica", "--example=counter", "--message-format=json"];

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
-use std::sync::OnceLock;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -19,14 +19,15 @@ pub fn cli() -> &'static Path {
     static CLI: OnceLock<PathBuf> = OnceLock::new();
     CLI.get_or_init(|| {
         std::env::var_os("SEAWALL_CLI").map(PathBuf::from).unwrap_or_else(|| {
-            let build = ["build", "--package=seawall-cli", "--features=cluster", "--message-format=json"];
-            let output = Command::new(env!("CARGO")).args(build).output().unwrap();
+            // Selecting a test of the workspace reuses the libraries that `cargo test --workspace`
+            // has built.
+            let build =
+                "build --workspace --test=import --features=seawall-cli/cluster --message-format=json";
+            let output = Command::new(env!("CARGO")).args(build.split(' ')).output().unwrap();
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
-            messages
-                .filter_map(|message| message.unwrap()["executable"].as_str().map(PathBuf::from))
-                .last()
-                .unwrap()
+            let mut of_cli = messages.map(Result::unwrap).filter(|it| it["target"]["name"] == "seawall");
+            of_cli.find_map(|message| message["executable"].as_str().map(PathBuf::from)).unwrap()
         })
     })
 }
@@ -58,7 +59,11 @@ pub struct Cluster {
     mounted: Vec<PathBuf>,
     started: Instant,
     dir: TempDir,
+    _alone: MutexGuard<'static, ()>,
 }
+
+/// A cluster under load takes all cores of a small machine, so one runs at a time.
+static ALONE: Mutex<()> = Mutex::new(());
 
 impl Drop for Cluster {
     fn drop(&mut self) {
@@ -81,6 +86,7 @@ impl Drop for Cluster {
 impl Cluster {
     pub fn new() -> Cluster {
         cli();
+        let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = TempDir::new().unwrap();
         write_certificates(dir.path());
         let addresses =
@@ -92,6 +98,7 @@ impl Cluster {
             mounted: Vec::new(),
             started: Instant::now(),
             dir,
+            _alone: alone,
         }
     }
 
