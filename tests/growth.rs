@@ -27,6 +27,7 @@ use seawall::repair::{Choice, Plan};
 use seawall::{LogView, Options};
 use seawall_test_support::counting_allocator::{Counting, allocated_in_total, peak_of};
 use seawall_test_support::encryption::with_keys;
+use seawall_test_support::gated_disk::quick_dir;
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::meter::Meter;
 use seawall_test_support::process::Limit;
@@ -117,7 +118,7 @@ fn examine_closed_log(costs: &mut Costs, disk: &Arc<dyn Disk>) {
 }
 
 fn measure(shape: Shape) -> Costs {
-    let root = tempfile::tempdir().unwrap();
+    let root = quick_dir();
     let disk = METER.disk(&root.path().join("log"));
     let mut costs = Costs::default();
     let log = options(&[1]).open_on(Arc::clone(&disk)).unwrap();

@@ -67,6 +67,8 @@ pub struct Options {
     pub(crate) slow_sync: Duration,
     /// Whether the log may start threads.
     pub(crate) threads: bool,
+    /// Whether a log of groups may purge by itself.
+    pub(crate) purges_by_itself: bool,
     /// Whether to upgrade a log of an older format version.
     pub(crate) newest_format: bool,
     standby: Option<PathBuf>,
@@ -155,6 +157,7 @@ impl Options {
             wait_for_lock: Duration::ZERO,
             slow_sync: Duration::from_millis(500),
             threads: true,
+            purges_by_itself: true,
             newest_format: false,
             standby: None,
             detach_standby: false,
@@ -505,6 +508,16 @@ impl Options {
     pub const fn threads(mut self, yes: bool) -> Self {
         self.threads = yes;
         self
+    }
+
+    /// Turns off the idle marker and the purge thread, which write when time has passed. A test
+    /// that ticks Raft by hand, or counts syncs, then sees only the writes that it has caused.
+    #[cfg(any(test, feature = "sim"))]
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn without_timers(mut self) -> Self {
+        self.purges_by_itself = false;
+        self.idle_marker(Duration::from_hours(24))
     }
 
     /// The standby that these options ask for.

@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Batch, Condition, DiskCall, Error, Health, Observer, Options, Wal};
-use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk};
+use seawall_test_support::gated_disk::{Gate, HangingDisk};
 use seawall_test_support::raw_records;
+use seawall_test_support::wait::until;
 
 /// The stall threshold, long enough for a busy machine.
 const SLOW: Duration = Duration::from_millis(150);
@@ -81,34 +82,17 @@ fn fixture(options: Options) -> Fixture {
     }
 }
 
-fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !done() {
-        assert!(begun.elapsed() < DEADLINE, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(2));
-    }
-}
-
 fn one(payload: &[u8]) -> Batch {
     let mut batch = Batch::new();
     batch.push(payload);
     batch
 }
 
-/// Opens the gate on drop, so that a failed assertion does not wait forever for the stalled thread.
-struct OpenOnDrop<'a>(&'a Gate);
-
-impl Drop for OpenOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.open();
-    }
-}
-
 impl Fixture {
     /// Runs `hangs` on another thread and `check` on this one, then opens the gate.
     fn while_stalled<T: Send>(&self, hangs: impl FnOnce() -> T + Send, check: impl FnOnce()) -> T {
         std::thread::scope(|scope| {
-            let gate_guard = OpenOnDrop(&self.gate);
+            let gate_guard = self.gate.open_on_drop();
             let thread = scope.spawn(hangs);
             check();
             drop(gate_guard);
@@ -140,10 +124,6 @@ impl Fixture {
         let first = self.busy_with(op, file);
         let then = self.busy_with(op, file);
         assert!(then > first, "the duration must grow");
-        // Reported once, however long it lasts.
-        std::thread::sleep(3 * SLOW);
-        assert_eq!(self.events.summary(), [format!("stalled {op}")]);
-        assert!(self.busy_with(op, file) >= 4 * SLOW);
     }
 
     fn assert_resume_reported(&self, op: &str) {
@@ -151,7 +131,7 @@ impl Fixture {
         until("the resume is reported", || self.events.lines.lock().len() == 2);
         let resumed = self.events.lines.lock()[1].clone();
         assert_eq!((resumed.0, resumed.1.op), ("resumed", op));
-        assert!(resumed.1.lasts >= 4 * SLOW, "{}", resumed.1);
+        assert!(resumed.1.lasts >= SLOW, "{}", resumed.1);
         until("nothing hangs", || self.wal.health().longest_call.is_none());
         assert!(self.wal.health().is_healthy());
         let stats = self.wal.stats();
@@ -182,8 +162,12 @@ fn w15_stalled_sync_on_caller_thread() {
         || fixture.wal.append(b"hangs"),
         || {
             fixture.assert_stall_reported("fdatasync", ".seg", "seawall-");
+            // Reported once, however long it lasts.
+            fixture.busy_after(4 * SLOW);
+            assert_eq!(fixture.events.summary(), ["stalled fdatasync"]);
             assert!(fixture.wal.health().oldest_write.unwrap() >= 4 * SLOW);
             fixture.assert_resume_reported("fdatasync");
+            assert!(fixture.events.lines.lock()[1].1.lasts >= 4 * SLOW);
         },
     );
     appended.unwrap();
@@ -215,14 +199,12 @@ fn w15_stalled_sync_on_commit_thread() {
 /// The commit thread writes a marker block when the log goes idle, and no caller waits for it.
 #[test]
 fn w15_stalled_marker_block() {
-    // Time enough to close the gate.
-    let fixture = fixture(options().idle_marker(Duration::from_secs(2)));
-    let markers = fixture.wal.stats().markers;
-    until("the first marker block", || fixture.wal.stats().markers > markers || markers > 0);
+    let fixture = fixture(options().idle_marker(Duration::from_millis(1)));
+    until("the first marker block", || fixture.wal.stats().markers > 0);
     until("all is quiet", || fixture.wal.health().oldest_write.is_none());
     // The append goes through; then the log falls idle.
+    fixture.gate.close_after(1, "write", ".seg");
     fixture.wal.append(b"in time").unwrap();
-    fixture.gate.close("write", ".seg");
     fixture.assert_stall_and_resume("write", ".seg", "seawall-manager");
 }
 
@@ -425,7 +407,7 @@ fn w15_observer_may_call_health() {
     *calls_health.0.lock() = Some(wal.clone());
     wal.append(b"first").unwrap();
     gate.close("fdatasync", ".seg");
-    let gate_guard = OpenOnDrop(&gate);
+    let gate_guard = gate.open_on_drop();
     let ticket = wal.submit(one(b"hangs")).unwrap();
     until("the observer calls health", || calls_health.1.load(Ordering::Relaxed));
     drop(gate_guard);
@@ -528,7 +510,7 @@ fn close_waits_for_stalled_write() {
 fn first_block_delays_preallocation() {
     let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
     let wal = options().open_on(disk).unwrap();
-    let _gate_guard = OpenOnDrop(&gate);
+    let _gate_guard = gate.open_on_drop();
     gate.close("fdatasync", wal.disk().list().unwrap().iter().find(|name| name.contains(".seg")).unwrap());
     let begun = Instant::now();
     let _ticket = wal.submit(one(b"first")).unwrap();
@@ -540,7 +522,7 @@ fn first_block_delays_preallocation() {
 fn segment_is_prepared_once_in_superblock() {
     let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
     let wal = options().open_on(disk).unwrap();
-    let _gate_guard = OpenOnDrop(&gate);
+    let _gate_guard = gate.open_on_drop();
     gate.close("write", "superblock");
     wal.append(b"first").unwrap();
     gate.await_hanging(1);

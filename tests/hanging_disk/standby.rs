@@ -1,9 +1,10 @@
 //! W19: a log with a standby fails over when its primary stalls or fails. No acknowledged data is
 //! lost in a failover or a failback.
 
+use std::mem::DropGuard;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use seawall::error::StandbyProblem;
@@ -15,6 +16,7 @@ use seawall_test_support::copy::copy_log;
 use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk, quick_dir};
 use seawall_test_support::raw_records;
 use seawall_test_support::search::sized;
+use seawall_test_support::wait::until;
 
 /// The failover timeout. High enough that only the gate causes a stall, even on a busy machine.
 const AFTER: Duration = Duration::from_secs(1);
@@ -228,25 +230,35 @@ fn view_detects_abandoned_segment() {
 
 #[test]
 fn concurrent_writers_survive_failovers() {
+    const STRIDE: u32 = 1_000_000;
     let mut disks = Disks::new();
-    let wal = disks.open();
-    append(&wal, 0..3);
-    std::thread::scope(|scope| {
-        for writer in 1..9 {
-            let wal = &wal;
-            scope.spawn(move || append(wal, writer * 1000..writer * 1000 + 200));
+    // A failover that a busy machine causes does no harm here.
+    let wal = disks.open_with_timeouts(AFTER / 20, Duration::ZERO);
+    let is_over = AtomicBool::new(false);
+    let write = |first: u32| {
+        let mut next = first;
+        while !is_over.load(Ordering::Relaxed) {
+            append(&wal, next..next + 1);
+            next += 1;
+            std::thread::sleep(Duration::from_millis(2));
         }
+        first..next
+    };
+    let written: Vec<u32> = std::thread::scope(|scope| {
+        let stop = DropGuard::new(&is_over, |is_over| is_over.store(true, Ordering::Relaxed));
+        let writers = Vec::from_iter((0..8).map(|writer| scope.spawn(move || write(writer * STRIDE))));
         for _ in 0..3 {
-            std::thread::sleep(Duration::from_millis(50));
+            until("the log is on its primary", || wal.health().on_standby.is_none());
             disks.gate.close_all();
-            std::thread::sleep(AFTER * 3 / 2);
-            disks.gate.open();
+            let _stall = disks.gate.open_on_drop();
+            until("the log fails over", || wal.health().on_standby.is_some());
         }
+        drop(stop);
+        writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()
     });
     let mut found = numbers(wal.iter());
     found.sort_unstable();
-    let all = (0..3).chain((1..9).flat_map(|writer| writer * 1000..writer * 1000 + 200));
-    assert_eq!(found, all.collect::<Vec<_>>());
+    assert_eq!(found, written);
 }
 
 #[test]

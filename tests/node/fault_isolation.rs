@@ -16,10 +16,8 @@ use seawall_test_support::node::{Group, SOON, two_learners};
 
 const GROUP: u64 = 7;
 
-/// Without relocation, because [`flip`] must find the only copy of an entry.
 fn options() -> RaftOptions {
-    let options = RaftOptions::new().first_start(true).node_id(1).max_relocated_size(0);
-    options.wal(Options::new().segment_size(64 << 10))
+    RaftOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(64 << 10))
 }
 
 fn open(disk: &SimDisk) -> RaftLog {
@@ -81,16 +79,20 @@ fn put(node: &mut Node, data: &[u8]) {
     settle(node).unwrap();
 }
 
-/// Changes one bit of the record that contains these bytes.
+/// Changes one bit of each record that contains these bytes. After a relocation, an old segment or
+/// a spare file may hold a stale copy.
 fn flip(disk: &SimDisk, what: &[u8]) {
+    let mut copies = 0;
     for name in disk.files().into_iter().filter(|name| name.ends_with(".seg")) {
         let mut bytes = disk.contents(&name).unwrap();
-        if let Some(at) = bytes.windows(what.len()).position(|window| window == what) {
+        let offsets = bytes.windows(what.len()).enumerate().filter(|(_, window)| *window == what);
+        for at in Vec::from_iter(offsets.map(|(at, _)| at)) {
             bytes[at] ^= 1;
-            return disk.put(&name, bytes);
+            copies += 1;
         }
+        disk.put(&name, bytes);
     }
-    panic!("{} is in no file", String::from_utf8_lossy(what));
+    assert!(copies > 0, "{} is in no file", String::from_utf8_lossy(what));
 }
 
 /// Checks that `called` and all further calls fail with the same cause, and returns that cause.
@@ -262,29 +264,21 @@ fn a_small_snapshot_can_borrow_from_the_reserve() {
 /// therefore come from the reserve when only the snapshot's file fits on the disk.
 #[test]
 fn snapshot_is_saved_on_nearly_full_disk() {
-    // Depending on the timing of background work, the file itself does not fit. Such a run shows
-    // nothing about the reserve, and is repeated.
-    for _ in 0..20 {
-        let disk = SimDisk::new();
-        let log = open(&disk);
-        let mut node = single_voter(&log, GROUP);
-        let mut other = single_voter(&log, GROUP + 1);
-        (0..40).for_each(|_| put(&mut node, &[7; 3000]));
-        disk.set_space(Some(u64::MAX / 2));
-        let used = u64::MAX / 2 - disk.free_space().unwrap();
-        disk.set_space(Some(used));
-        while other.propose(vec![7; 300], SOON).is_ok() && settle(&mut other).is_ok() {}
-        let last = node.status().applied;
-        assert!(last > log.group(GROUP).unwrap().applied().0);
-        disk.set_space(Some(used + (16 << 10)));
-        match node.save_snapshot(last, b"state") {
-            Err(e) if e.to_string().contains(".snap.tmp: no storage space") => continue,
-            saved => saved.unwrap(),
-        }
-        assert_eq!(node.compact(last).unwrap(), last);
-        return;
-    }
-    panic!("the snapshot's file never fitted");
+    let disk = SimDisk::new();
+    let wal = Options::new().segment_size(64 << 10).threads(false);
+    let log = options().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let mut node = single_voter(&log, GROUP);
+    let mut other = single_voter(&log, GROUP + 1);
+    (0..40).for_each(|_| put(&mut node, &[7; 3000]));
+    disk.set_space(Some(u64::MAX / 2));
+    let used = u64::MAX / 2 - disk.free_space().unwrap();
+    disk.set_space(Some(used));
+    while other.propose(vec![7; 300], SOON).is_ok() && settle(&mut other).is_ok() {}
+    let last = node.status().applied;
+    assert!(last > log.group(GROUP).unwrap().applied().0);
+    disk.set_space(Some(used + (16 << 10)));
+    node.save_snapshot(last, b"state").unwrap();
+    assert_eq!(node.compact(last).unwrap(), last);
 }
 
 #[test]

@@ -6,17 +6,19 @@ use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft::Storage as _;
 use raft::eraftpb::{ConfState, Message, MessageType};
 use seawall::Options;
+use seawall::io::sim::SimDisk;
 use seawall::raft::{
     Apply, Error, Node, NodeConfig, NodeError, OutgoingSnapshot, Output, PeerState, ProposalError, Provided,
     RaftLog, RaftOptions, SnapshotData, SnapshotProvider, SnapshotRequest,
 };
-use seawall_test_support::node::{GROUP, Group, SMALL, SOON};
+use seawall_test_support::node::{GROUP, Group, Member, SMALL, SOON};
+use seawall_test_support::wait::until;
 use tempfile::TempDir;
 
 /// Returns three members, and the index to which the leader compacted its log while member 3 was
@@ -186,7 +188,11 @@ fn a_transfer_of_the_wrong_length_is_refused() {
 /// The log is opened without `purge_in_background`, and nobody calls `purge`.
 #[test]
 fn compaction_frees_disk_space() {
-    let mut group = Group::new(&[1]);
+    // Unlike the logs of the harness, this one has its purge thread.
+    let options = RaftOptions::new().first_start(true).wal(Options::new().segment_size(SMALL));
+    let log = options.open_on(Arc::new(SimDisk::new())).unwrap();
+    log.create_group(GROUP, ConfState::from((vec![1], vec![]))).unwrap();
+    let mut group = Group::of([Member::on_log(1, NodeConfig::new(1), move || log.clone())]);
     group.elect(1);
     group.settle();
     for _ in 0..8 {
@@ -199,11 +205,7 @@ fn compaction_frees_disk_space() {
     group.node(1).save_snapshot(index, b"state").unwrap();
     assert_eq!(group.node(1).compact(index).unwrap(), index);
     group.settle();
-    let begun = Instant::now();
-    while log.wal().segments()[0].id == oldest {
-        assert!(begun.elapsed() < SOON, "{:?}", log.wal().segments());
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    until("a segment is freed", || log.wal().segments()[0].id != oldest);
 }
 
 #[test]
@@ -420,7 +422,7 @@ impl Service {
         RaftOptions::new()
             .first_start(true)
             .node_id(self.id)
-            .wal(Options::new().segment_size(SMALL))
+            .wal(Options::new().segment_size(SMALL).without_timers())
             .snapshots_on_demand(Arc::new(provider))
             .open(self.dir.path())
             .unwrap()

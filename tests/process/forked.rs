@@ -17,6 +17,7 @@ use std::time::Duration;
 use seawall::format::encrypted::Envelope;
 use seawall::{Batch, Error, Lsn, Options, TrySubmitError, Wal, verify};
 use seawall_test_support::process::{alone, fork_and, in_forked_child, is_alive, kill, process_for};
+use seawall_test_support::wait::until;
 
 const DIR: &str = "SEAWALL_TEST_FORKED_DIR";
 
@@ -56,7 +57,7 @@ fn w13_inherited_handle_refuses_every_call() {
     }
     let dir = tempfile::tempdir().unwrap();
     let copy = tempfile::tempdir().unwrap();
-    let wal = options().idle_marker(Duration::from_secs(600)).open(dir.path()).unwrap();
+    let wal = options().without_timers().open(dir.path()).unwrap();
     let mut written: Vec<Vec<u8>> = (0..100u8).map(|n| vec![n; 3000]).collect();
     let lsns: Vec<Lsn> = written.iter().map(|p| wal.append(p).unwrap()).collect();
     let ticket = wal.submit(Batch::new()).unwrap();
@@ -71,10 +72,11 @@ fn w13_inherited_handle_refuses_every_call() {
     );
     let unfinished = wal.capture().unwrap().copy_to(Options::new().disk(copy.path()).unwrap()).unwrap();
     // Wait for the background work that the appends caused.
-    while wal.segments().iter().any(|s| s.sealed && s.footer_bytes == 0) {
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    std::thread::sleep(Duration::from_millis(50));
+    until("the log is at rest", || {
+        let stats = wal.stats();
+        let is_prepared = stats.segments_prepared == stats.rotations + 2;
+        is_prepared && stats.segments_sealed == stats.rotations && wal.health().longest_call.is_none()
+    });
     let before = contents(dir.path());
     let lsn = lsns[0];
     let last = lsns[99];

@@ -1,7 +1,7 @@
 //! Background purging frees space and keeps the space bound. Its thread ends before the log closes.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft::eraftpb::Entry;
 use seawall::groups::{GroupLog, GroupOptions};
@@ -9,18 +9,10 @@ use seawall::io::sim::SimDisk;
 use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall::{Lsn, Options};
 use seawall_test_support::raft::*;
+use seawall_test_support::wait::until;
 
 fn purging() -> RaftOptions {
     options().purge_in_background(SEGMENT)
-}
-
-/// Polls until `holds` returns true, and panics after a minute.
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < Duration::from_secs(60), "not within a minute: {what}");
-        std::thread::sleep(Duration::from_millis(2));
-    }
 }
 
 /// Appends and commits about one kilobyte to group `id`.
@@ -50,11 +42,11 @@ fn space_bound_holds_without_explicit_purge() {
         }
     }
     // The bound allows three segments, plus the one that is written between two purges.
-    eventually("the bound", || {
+    until("the bound", || {
         let (disk, live) = disk_and_live(node.log());
         disk <= 2 * live + 4 * SEGMENT
     });
-    eventually("segments freed", || {
+    until("segments freed", || {
         let stats = node.log().wal().stats();
         stats.segments_removed + stats.segments_recycled > 10
     });
@@ -74,11 +66,11 @@ fn compaction_alone_triggers_purge() {
     for _ in 0..200 {
         grow(&node, 1);
     }
-    eventually("quiet", || node.log().wal().segments().len() > 5);
+    until("quiet", || node.log().wal().segments().len() > 5);
     let last = node.group(1).recovered().last_index;
     node.snapshot_at(1, last);
     node.compact(1, last);
-    eventually("segments freed", || node.log().wal().segments().len() <= 2);
+    until("segments freed", || node.log().wal().segments().len() <= 2);
 }
 
 /// Appends 32 MiB to group 1, and drops them again.
@@ -95,7 +87,7 @@ fn a_large_log_frees_space_with_the_default_options() {
     let dir = tempfile::tempdir().unwrap();
     let log = GroupLog::open(dir.path()).unwrap();
     (0..5).for_each(|_| append_and_drop(&log));
-    eventually("segments freed", || log.wal().first_lsn().get() > 64 << 20);
+    until("segments freed", || log.wal().first_lsn().get() > 64 << 20);
 }
 
 #[test]
@@ -139,12 +131,12 @@ fn a_small_log_frees_a_full_disk_with_the_default_options() {
     std::thread::sleep(Duration::from_millis(700));
     drop(hold);
     // The piece of the reserve that took the commit has space for a few appends only.
-    (0..30).for_each(|_| eventually("an append", || append().is_ok()));
+    (0..30).for_each(|_| until("an append", || append().is_ok()));
 }
 
 /// The undo of a repair needs the segments that the log had before.
 #[test]
-fn an_open_that_marks_a_large_log_frees_nothing() {
+fn marking_or_unmarking_a_large_log_frees_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
     log.create_group(1, conf(&[1, 2, 3])).unwrap();
@@ -163,6 +155,10 @@ fn an_open_that_marks_a_large_log_frees_nothing() {
         assert_eq!(log.wal().first_lsn(), Lsn::ZERO);
         log.close().unwrap();
     }
+    let log = RaftLog::open(dir.path()).unwrap();
+    assert_eq!(log.unmark(|_| true).unwrap(), [1]);
+    log.close().unwrap();
+    assert_eq!(log.wal().first_lsn(), Lsn::ZERO);
 }
 
 /// The negative control of the tests with the option.
@@ -224,7 +220,7 @@ fn errors_are_reported_and_appends_continue() {
     batch.compact(2, last).unwrap();
     log.commit(batch).unwrap();
     // Group 1's corrupt records cannot be relocated, and the purge must not discard them.
-    eventually("an error", || log.background_purge_error().is_some());
+    until("an error", || log.background_purge_error().is_some());
     let error = log.background_purge_error().unwrap();
     assert!(matches!(error, Error::Log(seawall::Error::Corruption(_))), "{error}");
     let mut batch = log.batch();

@@ -1,26 +1,18 @@
 //! A backup of a Raft log is a consistent point-in-time copy of all groups and their snapshots,
 //! even during writes, snapshots, compactions and purges.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use raft::Storage;
 use seawall::Options;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
 use seawall_test_support::raft::*;
+use seawall_test_support::wait::until;
 
 const GROUPS: u64 = 12;
-
-/// Tells the writers to stop, even if a check fails.
-struct StopOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
 
 /// Appends to a group, and now and then saves a snapshot and compacts.
 fn write(log: &RaftLog, id: u64, stop: &AtomicBool, acknowledged: &AtomicU64) {
@@ -69,7 +61,7 @@ fn backup_under_load_is_consistent() {
     let stop = AtomicBool::new(false);
     let acknowledged: Vec<AtomicU64> = (0..=GROUPS).map(|_| AtomicU64::new(0)).collect();
     std::thread::scope(|scope| {
-        let _stop = StopOnDrop(&stop);
+        let _stop = DropGuard::new(&stop, |stop| stop.store(true, Ordering::Relaxed));
         for id in 1..=GROUPS {
             let log = &log;
             let stop = &stop;
@@ -77,7 +69,7 @@ fn backup_under_load_is_consistent() {
             scope.spawn(move || write(log, id, stop, acknowledged));
         }
         for round in 0..10 {
-            std::thread::sleep(Duration::from_millis(60));
+            until("another file is recycled", || log.wal().stats().segments_recycled > round);
             let before: Vec<u64> = acknowledged.iter().map(|a| a.load(Ordering::Acquire)).collect();
             let target = dir.path().join(format!("backup-{round}"));
             log.backup(&target).unwrap();
@@ -88,7 +80,6 @@ fn backup_under_load_is_consistent() {
         }
     });
     assert!(log.background_purge_error().is_none());
-    assert!(log.wal().stats().segments_recycled > 3, "nothing was purged meanwhile");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! rotations and releases continue. A backup that was interrupted or hit corruption does not open
 //! as a log.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::{Batch, Error, Options, Wal};
 use seawall_test_support::search::sized;
+use seawall_test_support::wait::until;
 
 fn small() -> Options {
     Options::new().segment_size(32 << 10)
@@ -31,15 +33,6 @@ fn numbers(wal: &Wal) -> Vec<u64> {
         n
     };
     wal.iter().map(number).collect()
-}
-
-/// Tells the writer to stop, even if a check fails.
-struct StopOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// Checks that the backup has no gaps, reaches at least `acknowledged`, and accepts appends.
@@ -84,12 +77,12 @@ fn backup_during_writes_and_releases() {
                 }
             }
         });
-        let _stop = StopOnDrop(&stop);
+        let _stop = DropGuard::new(&stop, |stop| stop.store(true, Ordering::Relaxed));
         while acknowledged.load(Ordering::Acquire) == 0 {
             std::thread::yield_now();
         }
         for round in 0..sized(4, 12) {
-            std::thread::sleep(Duration::from_millis(30));
+            until("another file is recycled", || wal.stats().segments_recycled > round);
             let before = acknowledged.load(Ordering::Acquire);
             let target = dir.path().join(format!("backup-{round}"));
             let report = wal.backup(&target, |_| Ok(())).unwrap();
@@ -97,7 +90,6 @@ fn backup_during_writes_and_releases() {
             check(&target, before);
         }
     });
-    assert!(wal.stats().segments_recycled > 3, "no file was recycled: {:?}", wal.stats());
 }
 
 #[test]

@@ -81,7 +81,7 @@ fn a_recreated_stream_has_a_new_id_and_no_positions() {
 
 #[test]
 fn a_wide_batch_commits_beside_busy_writers() {
-    let streams = Env::with(seawall::Options::new()).open();
+    let streams = Env::with(seawall::Options::new().without_timers()).open();
     let all = streams.create_all((0..300).map(|n| format!("partition {n}"))).unwrap();
     assert!(streams.log().wal().stats().syncs < 10);
     let done = AtomicBool::new(false);

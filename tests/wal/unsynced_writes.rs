@@ -13,6 +13,7 @@ use seawall::io::{Access, Disk, write_all_at};
 use seawall::{Batch, Error, Flush, LogView, Options, SubmitOptions, Wal};
 use seawall_test_support::common::{open, options};
 use seawall_test_support::search::{seeds, sized};
+use seawall_test_support::wait::until;
 
 /// Batches of many sizes: several in a page, and some over several pages.
 fn batch(n: u64, rng: &mut Rng) -> Batch {
@@ -352,14 +353,6 @@ fn corrupt_log_exposes_partial_block() {
     let found: Vec<_> = view.segments().iter().flat_map(SegmentReader::salvage).collect();
     assert_eq!(found.iter().filter(|head| head.is_ok()).count(), 1 + 3, "{found:?}");
     assert_eq!(found.iter().filter(|head| head.is_err()).count(), 1, "{found:?}");
-}
-
-fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !done() {
-        assert!(begun.elapsed() < Duration::from_secs(30), "still waiting until {what}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
 }
 
 #[test]

@@ -380,7 +380,7 @@ impl GroupLog {
             Ok(())
         };
         let store = Store::open(limits, below, accept, |summarizer, accept| open(below, summarizer, accept))?;
-        Ok(GroupLog { shared: Shared::of(store, below.has_threads(), after_purge)? })
+        Ok(GroupLog { shared: Shared::of(store, below, after_purge)? })
     }
 
     /// Whether the log still has a segment with corrupt bytes that purges are to free. Each purge

@@ -11,7 +11,7 @@ use crate::groups::store::batch::WriteBatch;
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::state::State;
 use crate::util::trace::event;
-use crate::{Flush, Lsn, SubmitOptions, Ticket, Wait, Wal};
+use crate::{Flush, Lsn, Options, SubmitOptions, Ticket, Wait, Wal};
 
 /// A value of [`PurgerSlot::starts_at`].
 const NEVER: u64 = u64::MAX;
@@ -53,12 +53,14 @@ impl Shared {
     /// Wraps an open store, and starts the purge thread if one is configured.
     pub(in crate::groups) fn of(
         store: Arc<Store>,
-        has_threads: bool,
+        options: &Options,
         after_purge: Option<AfterPurge>,
     ) -> Result<Shared> {
+        let has_threads = options.has_threads();
+        let has_purger = has_threads && options.purges_by_itself;
         let scrubber = has_threads.then(|| Arc::new(Scrubber::new(store.wal.opener().clone())));
         let starts_at = AtomicU64::new(NEVER);
-        let purger = has_threads.then(|| Arc::new(PurgerSlot { purger: OnceLock::new(), starts_at }));
+        let purger = has_purger.then(|| Arc::new(PurgerSlot { purger: OnceLock::new(), starts_at }));
         let shared = Shared { scrubber, purger, store, after_purge };
         if let Some(step) = shared.store.limits.every {
             shared.spawn_purger(step, AtStop::Skip)?;

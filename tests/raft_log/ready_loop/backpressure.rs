@@ -53,7 +53,7 @@ struct Pair {
 impl Pair {
     fn new() -> Pair {
         let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
-        let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
+        let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10).without_timers();
         let log = RaftOptions::new().first_start(true).wal(wal).open_on(disk).unwrap();
         let mut leader = Member::start(&Config::new(1), log.create_group(GROUP, conf(&[1, 2])).unwrap());
         let mut follower = Member::new(2, &conf(&[1, 2]));
@@ -126,7 +126,7 @@ fn a_postponed_commit_index_is_stored_no_later_than_the_next_entry() {
     };
     let disk = SimDisk::new();
     let (hanging, gate) = HangingDisk::new(Arc::new(disk.clone()));
-    let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
+    let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10).without_timers();
     let log = RaftOptions::new().first_start(true).wal(wal).open_on(hanging).unwrap();
     let mut follower = Member::on(2, &log, &ConfState::from((vec![1, 2, 3], vec![4, 5])));
     follower.saves_checkpoints = false;
@@ -183,7 +183,7 @@ fn a_ready_that_is_larger_than_a_batch_is_written_as_space_allows() {
 #[test]
 fn the_commit_index_of_an_entry_that_fills_a_batch_waits_without_blocking() {
     let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
-    let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
+    let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10).without_timers();
     let log = RaftOptions::new().first_start(true).wal(wal).open_on(disk).unwrap();
     let mut follower = Member::on(2, &log, &conf(&[1, 2]));
     follower.step(append_after(0, &[entry(1, 1)], 1)).unwrap();
@@ -268,7 +268,7 @@ fn the_waker_is_woken_when_new_members_are_durable() {
 /// A member whose key waits for buffer space, on a disk that is still stalled.
 fn with_postponed_key(disk: &SimDisk) -> (Member, RaftLog, Arc<Gate>) {
     let (hanging, gate) = HangingDisk::new(Arc::new(disk.clone()));
-    let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
+    let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10).without_timers();
     let log = RaftOptions::new().first_start(true).wal(wal).open_on(hanging).unwrap();
     let mut member = Member::on(2, &log, &conf(&[1, 2]));
     member.ready_loop.set_waker(&mut member.raw, &Waker::from(Arc::new(Wakes::default())));

@@ -17,6 +17,7 @@ use seawall::raft::{
 };
 use seawall_test_support::gated_disk::HangingDisk;
 use seawall_test_support::raft::{conf, entry, hard, snapshot};
+use seawall_test_support::wait::until;
 
 use super::member::{Member, Wakes, exchange, from_leader, logger, voter_and_learner};
 use super::{GROUP, SEGMENT, options, released};
@@ -61,16 +62,14 @@ fn a_proposal_costs_one_sync() {
 /// The log is opened without `purge_in_background`, and nobody calls `purge`.
 #[test]
 fn the_loop_frees_space_by_itself() {
-    let mut member = Member::new(1, &conf(&[1]));
+    // Unlike the logs of the other tests, this one has its purge thread.
+    let wal = Options::new().segment_size(SEGMENT).spare_segments(2);
+    let log = RaftOptions::new().first_start(true).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
+    let mut member = Member::on(1, &log, &conf(&[1]));
     member.ready_loop.checkpoint_every(SEGMENT);
     member.lead();
     (0..200).for_each(|_| member.commit(&[0; 16 << 10]));
-    let log = member.storage().log();
-    let begun = Instant::now();
-    while log.wal().stats().disk_bytes > 6 * SEGMENT {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{:?}", log.wal().segments());
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    until("segments are freed", || log.wal().stats().disk_bytes <= 6 * SEGMENT);
 }
 
 #[test]

@@ -126,7 +126,7 @@ fn creation_elections_changes_and_checkpoints_take_few_syncs() {
 /// A log's own thread would begin a sync for each group whose write is asked for alone.
 #[test]
 fn changes_of_the_members_share_their_syncs_in_a_log_with_threads() {
-    let wal = Options::new().segment_size(4 << 20);
+    let wal = Options::new().segment_size(4 << 20).without_timers();
     let log = RaftOptions::new().first_start(true).wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
     let mut members = create_all(&log, 1, &conf(&[1]));
     members.iter_mut().for_each(|member| member.raw.campaign().unwrap());
@@ -135,7 +135,7 @@ fn changes_of_the_members_share_their_syncs_in_a_log_with_threads() {
     members.iter_mut().for_each(|member| member.propose_change(ConfChangeType::AddLearnerNode, 2));
     assert_eq!(run_all(&mut members), 200);
     let syncs = log.wal().stats().syncs - before;
-    // On a busy machine, the log's timers add some.
+    // The commit thread adds one whenever it wakes for a check of its own.
     assert!(syncs <= GROUPS / 4, "{syncs}");
 }
 

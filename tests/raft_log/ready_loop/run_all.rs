@@ -105,7 +105,7 @@ impl Server {
 }
 
 fn open(disk: Arc<dyn Disk>) -> RaftLog {
-    let wal = Options::new().segment_size(4 << 20).idle_marker(Duration::from_secs(3600));
+    let wal = Options::new().segment_size(4 << 20).without_timers();
     RaftOptions::new().first_start(true).wal(wal).open_on(disk).unwrap()
 }
 

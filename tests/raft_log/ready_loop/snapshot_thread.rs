@@ -63,7 +63,7 @@ struct Episode {
 }
 
 fn open(disk: Arc<dyn Disk>, has_threads: bool) -> RaftLog {
-    let wal = Options::new().segment_size(64 << 10).threads(has_threads);
+    let wal = Options::new().segment_size(64 << 10).threads(has_threads).without_timers();
     RaftOptions::new().first_start(true).wal(wal).open_on(disk).unwrap()
 }
 

@@ -1,6 +1,7 @@
 //! A disk wrapper that blocks chosen calls until the test releases them.
 
 use std::io;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +9,7 @@ use parking_lot::{Condvar, Mutex};
 use seawall::io::Disk;
 
 use crate::intercepted_disk::{InterceptedDisk, Interceptor, Op};
-
-/// A timeout that no correct run should reach.
-pub const DEADLINE: Duration = Duration::from_secs(60);
+pub use crate::wait::DEADLINE;
 
 /// A temporary directory on an in-memory file system, if the OS has one, so that only the gate
 /// causes stalls. A real disk stalls occasionally when other processes write to it.
@@ -32,6 +31,10 @@ struct State {
     /// Each operation that blocks, and a substring of the file or directory names on which it does.
     closed: Vec<(&'static str, String)>,
     hanging: usize,
+    /// The number of calls that have reached the gate.
+    arrived: u64,
+    /// The number of matching calls that pass before the first one blocks.
+    exempt: u64,
     /// Whether blocked calls fail when they are released.
     fail: bool,
     /// Extra latency added to each sync.
@@ -56,6 +59,12 @@ impl Gate {
         self.state.lock().closed = vec![(op, file.to_owned())];
     }
 
+    /// Like [`Gate::close`], but lets the first `calls` of them pass.
+    pub fn close_after(&self, calls: u64, op: &'static str, file: &str) {
+        self.state.lock().exempt = calls;
+        self.close(op, file);
+    }
+
     /// Blocks every mutating call.
     pub fn close_all(&self) {
         self.close(ANY, "");
@@ -70,6 +79,12 @@ impl Gate {
     pub fn open(&self) {
         self.state.lock().closed.clear();
         self.changed.notify_all();
+    }
+
+    /// Opens the gate when the guard is dropped, so that a failed test does not wait for a blocked
+    /// thread.
+    pub fn open_on_drop(&self) -> impl Drop {
+        DropGuard::new(self, Gate::open)
     }
 
     /// Adds `more` to the latency of each file sync.
@@ -94,6 +109,7 @@ impl Gate {
 
     fn pass(&self, op: &str, file: &str) -> io::Result<()> {
         let mut state = self.state.lock();
+        state.arrived += 1;
         if state.has_failed && op != READ {
             return Err(io::Error::from_raw_os_error(DEVICE_FAILED));
         }
@@ -107,6 +123,10 @@ impl Gate {
             s.closed.iter().any(|(o, f)| (*o == op || *o == ANY && op != READ) && file.contains(f.as_str()))
         };
         if !hangs(&state) {
+            return Ok(());
+        }
+        if state.exempt > 0 {
+            state.exempt -= 1;
             return Ok(());
         }
         state.hanging += 1;
@@ -126,6 +146,11 @@ impl Gate {
     /// The number of calls that are blocked now.
     pub fn hanging(&self) -> usize {
         self.state.lock().hanging
+    }
+
+    /// The number of calls that have reached the gate, blocked or not.
+    pub fn arrived(&self) -> u64 {
+        self.state.lock().arrived
     }
 
     /// Waits until `calls` calls are blocked.

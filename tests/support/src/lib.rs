@@ -48,6 +48,7 @@ pub mod search;
 #[cfg(feature = "raft")]
 pub mod soak;
 pub mod task;
+pub mod wait;
 pub mod watched_disk;
 #[cfg(feature = "sim")]
 pub mod way_out;

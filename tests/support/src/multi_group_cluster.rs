@@ -1,14 +1,13 @@
 //! Three members of a Raft cluster, each with any number of groups on one log, driven by one
-//! thread.
+//! thread. Time passes only when the test ticks.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use raft::eraftpb::{ConfState, Message};
 use seawall::raft::{Apply, Driven, Node, NodeConfig, RaftLog, drive_all};
 
-/// The duration of a Raft tick. The election timeout is ten to twenty ticks.
-pub const TICK: Duration = Duration::from_millis(100);
+/// Longer than any election timeout, which is ten to twenty ticks.
+pub const ELECTION_TICKS: u64 = 25;
 
 /// One process: all groups on one log, driven by one thread.
 pub struct Process {
@@ -40,26 +39,21 @@ impl Process {
         }
         messages
     }
-
-    fn tick(&mut self, times: u64) {
-        for _ in 0..times {
-            self.nodes.values_mut().for_each(|node| node.tick().unwrap());
-        }
-    }
 }
 
 pub struct Cluster {
     pub processes: BTreeMap<u64, Process>,
     /// The process that is partitioned from the others.
     pub cut: Option<u64>,
-    pub tick: Duration,
+    /// The process whose disk is stalled, and whose writes are therefore not waited for.
+    pub stalled: Option<u64>,
 }
 
 impl Cluster {
     /// All groups are led by process 1. `open` gives each process its log.
     pub fn new(groups: u64, open: impl Fn(u64) -> RaftLog) -> Self {
         let processes = [1, 2, 3].map(|id| (id, Process::new(id, groups, open(id))));
-        let mut cluster = Cluster { processes: processes.into(), cut: None, tick: TICK };
+        let mut cluster = Cluster { processes: processes.into(), cut: None, stalled: None };
         cluster.leader().nodes.values_mut().for_each(|node| node.campaign().unwrap());
         cluster.settle();
         assert!(cluster.leads());
@@ -98,7 +92,7 @@ impl Cluster {
             let moved = self.round();
             let mut waited = false;
             let mut late = Vec::new();
-            for process in self.processes.values_mut() {
+            for (_, process) in self.processes.iter_mut().filter(|(id, _)| self.stalled != Some(**id)) {
                 for (group, node) in &mut process.nodes {
                     while node.in_flight() > 0 {
                         waited = true;
@@ -126,25 +120,11 @@ impl Cluster {
         self.processes.values().flat_map(|p| p.nodes.values().map(|n| n.status().term)).sum()
     }
 
-    /// Runs the cluster in real time. Process 1 ticks at most once per round, like a process that
-    /// ticks on the thread that drives it, so it loses the ticks that it misses while it is
-    /// blocked. The other processes make up for every missed tick.
-    pub fn run(&mut self, mut until: impl FnMut(&mut Cluster, Duration) -> bool) {
-        let begun = Instant::now();
-        let mut ticks = [0; 2];
-        while !until(self, begun.elapsed()) {
-            let now = (begun.elapsed().as_nanos() / self.tick.as_nanos()) as u64;
-            if now > ticks[0] {
-                ticks[0] = now;
-                self.processes.get_mut(&1).unwrap().tick(1);
-            }
-            self.round();
-            let now = (begun.elapsed().as_nanos() / self.tick.as_nanos()) as u64;
-            for id in [2, 3] {
-                self.processes.get_mut(&id).unwrap().tick(now - ticks[1]);
-            }
-            ticks[1] = now;
-            std::thread::sleep(Duration::from_millis(2));
+    /// Ticks every node once, and settles.
+    pub fn tick(&mut self) {
+        for process in self.processes.values_mut() {
+            process.nodes.values_mut().for_each(|node| node.tick().unwrap());
         }
+        self.settle();
     }
 }

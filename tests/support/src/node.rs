@@ -94,7 +94,7 @@ impl Interceptor for Arc<Gate> {
 pub fn open_log(id: u64, dir: &Path, gate: &Arc<Gate>, segment: u64) -> RaftLog {
     let inner = Arc::new(RealDisk::open_or_create(dir).unwrap());
     let disk = InterceptedDisk::wrap(inner, Arc::clone(gate));
-    let options = Options::new().segment_size(segment);
+    let options = Options::new().segment_size(segment).without_timers();
     RaftOptions::new().first_start(true).node_id(id).wal(options).open_on(disk).unwrap()
 }
 

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use seawall_archive::{Archiver, Directory, Error, Moment, Store, status, verify};
+use seawall_test_support::wait::until;
 
 use crate::world::{World, all, seconds_in};
 
@@ -174,14 +175,14 @@ fn a_store_that_hangs_does_not_fill_the_disk_of_the_log() {
     let mut archiver = world.archiver(&wal).keep_until_saved(300_000).unwrap();
     let saving = thread::spawn(move || (archiver.save(), archiver.save()));
     hung.recv().unwrap();
-    let begun = Instant::now();
-    while wal.first_lsn().distance_from(first).is_none_or(|released| released < 400_000) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "the archiver still holds the log");
+    until("the log has released more than the limit", || {
         wal.release(world.write(&wal, 2)).unwrap();
-        thread::sleep(Duration::from_millis(2));
-    }
-    // The watchdog looks once a second.
-    thread::sleep(Duration::from_secs(3));
+        wal.first_lsn().distance_from(first).is_some_and(|released| released >= 400_000)
+    });
+    until("the archiver lets go of its segments", || {
+        wal.release(wal.durable_lsn()).unwrap();
+        wal.stats().unfreed_bytes <= 64 << 10
+    });
     drop(resume);
     let (abandoned, next) = saving.join().unwrap();
     assert!(matches!(abandoned, Err(Error::TooSlow { most: 300_000 })), "{abandoned:?}");

@@ -8,26 +8,29 @@ use crate::tool_support::{seawall, text};
 use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::{Options, Wal};
 use seawall_test_support::gated_disk::{HangingDisk, quick_dir};
+use seawall_test_support::wait::until;
 
 /// Forty records, of which the first ones are in `first` and the others in `second`.
 pub fn log_in_two_directories(dir: &Path) -> Wal {
     let disk = |name| Arc::new(RealDisk::open_or_create(&dir.join(name)).unwrap()) as Arc<dyn Disk>;
-    let (first, gate) = HangingDisk::new(disk("first"));
-    let failover = Failover { after: Duration::from_millis(100), back_after: Duration::from_secs(3600) };
-    let wal =
-        Options::new().segment_size(64 << 10).open_on(Arc::new(Pair::new(first, disk("second"), failover)));
-    let wal = wal.unwrap();
-    let append = |range: std::ops::Range<u32>| {
+    let append = |wal: &Wal, range: std::ops::Range<u32>| {
         for n in range {
             wal.append([format!("record {n} ").as_bytes(), &[b'.'; 3000]].concat()).unwrap();
         }
     };
-    append(0..10);
+    let (first, gate) = HangingDisk::new(disk("first"));
+    // High enough that only the gate causes a stall, even on a busy machine.
+    let failover = Failover { after: Duration::from_secs(1), back_after: Duration::from_hours(1) };
+    let pair = Arc::new(Pair::new(first, disk("second"), failover));
+    let wal = Options::new().segment_size(64 << 10).open_on(pair).unwrap();
+    append(&wal, 0..10);
     gate.close_all();
-    append(10..40);
+    append(&wal, 10..40);
+    let arrived = gate.arrived();
     gate.open();
-    // The close skips the primary's superblock while a stalled call has not returned.
-    std::thread::sleep(Duration::from_millis(200));
+    // The close skips the primary's superblock while a stalled call has not returned. Until then,
+    // the log makes no other call there.
+    until("the primary is probed", || gate.arrived() > arrived);
     wal.close().unwrap();
     wal
 }

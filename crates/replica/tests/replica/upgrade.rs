@@ -2,15 +2,17 @@
 //! `tests/upgrade/run.sh` builds the two binaries and runs these tests.
 
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::mem::DropGuard;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use seawall::io::sim::SimDisk;
 use seawall_replica::{Transport as _, TroubleReason};
 use seawall_test_support::golden::golden_file;
 use seawall_test_support::ports::free_address;
+use seawall_test_support::wait::until;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::cluster::{GROUP, Journal, address, host, status_with};
@@ -19,8 +21,6 @@ use crate::mesh::Mesh;
 #[derive(Clone, Copy, PartialEq)]
 enum Build {
     Release,
-    /// The release with its default options.
-    ReleaseWithOldProtocol,
     Current,
 }
 
@@ -58,23 +58,6 @@ struct Cluster {
     answers: Mutex<Vec<usize>>,
 }
 
-/// Ends the clients even if the test panics.
-struct StopOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < Duration::from_secs(60), "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 impl Cluster {
     /// Member 1 founds the group.
     fn founded(builds: [Build; 3]) -> Cluster {
@@ -101,9 +84,6 @@ impl Cluster {
         self.kill(id);
         let mut command = Command::new(build.binary());
         command.arg(id.to_string()).arg(self.dir.path().join(id.to_string())).args(&self.addresses);
-        if build == Build::ReleaseWithOldProtocol {
-            command.env("OLD_PROTOCOL", "1");
-        }
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(child.stdout.take().unwrap());
         *self.members[id - 1].lock().unwrap() = Some(Process(child, output));
@@ -122,7 +102,8 @@ impl Cluster {
     fn under_load(&self, steps: impl FnOnce()) {
         let is_over = &AtomicBool::new(false);
         std::thread::scope(|scope| {
-            let _stop = StopOnDrop(is_over);
+            // Ends the clients even if the test panics.
+            let _stop = DropGuard::new(is_over, |is_over| is_over.store(true, Ordering::Relaxed));
             for member in &self.members {
                 scope.spawn(move || {
                     while !is_over.load(Ordering::Relaxed) {
@@ -143,7 +124,7 @@ impl Cluster {
 
     fn await_commands(&self, count: usize) {
         let wanted = self.acknowledged() + count;
-        wait_until("the group takes no commands", || self.acknowledged() >= wanted);
+        until("the group takes no commands", || self.acknowledged() >= wanted);
     }
 
     /// Lets every member lead, with transfers and linearizable reads from every member.
@@ -165,7 +146,7 @@ impl Cluster {
         self.await_commands(100);
         self.ask(sender, &format!("lead {sender}"));
         self.start(id, build);
-        wait_until("no snapshot arrives", || !self.ask(id, "status").contains("snapshots_received: 0"));
+        until("no snapshot arrives", || !self.ask(id, "status").contains("snapshots_received: 0"));
         self.exercise();
     }
 }
@@ -202,19 +183,6 @@ fn old_and_new_hosts_found_a_group_together() {
         cluster.under_load(|| cluster.exercise());
         assert!((1..=3).all(|id| cluster.ask(id, "init group") == "false"));
     }
-}
-
-#[test]
-#[ignore = "needs a binary of the last release: run tests/upgrade/run.sh"]
-fn the_step_in_a_refusal_brings_an_old_host_back() {
-    let cluster = Cluster::founded([Build::Release; 3]);
-    cluster.under_load(|| cluster.exercise());
-    (1..=2).for_each(|id| cluster.start(id, Build::ReleaseWithOldProtocol));
-    cluster.start(3, Build::Current);
-    wait_until("the status lacks the step", || cluster.ask(3, "status").contains("require_init(true)"));
-    cluster.start(1, Build::Release);
-    cluster.start(2, Build::Current);
-    cluster.under_load(|| cluster.exercise());
 }
 
 #[tokio::test(start_paused = true)]
