@@ -9,7 +9,7 @@ mutations() {
     SEAWALL_SEEDS=${SEAWALL_SEEDS:-0} cargo run --package seawall-checks --no-default-features --bin mutations
 }
 
-# The packages with the features that users select, without those that the tests enable.
+# Lints and tests with the features that users select. The step `package-features` only compiles those.
 long+=(features)
 features() {
     cargo clippy --package seawall-cli --package seawall-openraft --package seawall-openraft-09 --package seawall-replica -- -D warnings
@@ -156,7 +156,7 @@ partitions() {
         skip "a full disk of a partitioned service" "tmpfs cannot be mounted"
     fi
     rmdir "$probe"
-    cargo test --package partitions -- --test-threads 1 "${with_disk[@]}"
+    cargo test --package partitions -- "${with_disk[@]}"
 }
 
 # The replica's tests that take minutes or gigabytes. They need an idle machine.
@@ -209,7 +209,7 @@ peers() {
     RUSTFLAGS="--cfg peers" cargo check --package seawall-replica --bench cluster --target-dir "$target/peers"
 }
 
-# The fuzz targets build. They are a workspace of their own, and the step `tests` runs only their bodies.
+# All fuzz targets build. They are a workspace of their own, and the default steps build only one.
 long+=(fuzz-targets)
 fuzz-targets() {
     local check=(cargo check --manifest-path fuzz/Cargo.toml --locked --target-dir "$target/fuzz")

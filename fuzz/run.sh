@@ -1,25 +1,20 @@
 #!/bin/sh
 # Fuzzes each target for MINUTES, one after the other: ./run.sh MINUTES [TARGET...]
-# Needs cargo-fuzz (cargo install cargo-fuzz --locked), and uses nightly if it is installed.
+# Needs cargo-fuzz (cargo install cargo-fuzz --locked).
 # New inputs go to corpus/, failing ones to artifacts/.
 # Exits with 1 if a failure was found, and with 2 if a target could not be fuzzed.
 set -u
 minutes=${1:?usage: run.sh MINUTES [TARGET...]}
 shift
 cd "$(dirname "$0")" || exit 2
-if cargo +nightly --version >/dev/null 2>&1; then
-    toolchain=+nightly
-else
-    # Enables the unstable flags that fuzzing needs on the stable compiler.
-    toolchain=
-    export RUSTC_BOOTSTRAP=1
-fi
-cargo $toolchain fuzz --version >/dev/null 2>&1 || {
+# AddressSanitizer needs an unstable flag, which this enables on the stable compiler.
+export RUSTC_BOOTSTRAP=1
+cargo fuzz --version >/dev/null 2>&1 || {
     echo "cargo-fuzz is missing: cargo install cargo-fuzz --locked" >&2
     exit 2
 }
 # shellcheck disable=SC2046 # Each name is a word.
-[ $# -gt 0 ] || set -- $(cargo $toolchain fuzz list)
+[ $# -gt 0 ] || set -- $(cargo fuzz list)
 [ $# -gt 0 ] || exit 2
 # The limit on a single allocation: far more than any input legitimately needs.
 malloc_limit_mb=64
@@ -39,7 +34,7 @@ for target in "$@"; do
         *) max_len=2048 sanitizer=none ;;
     esac
     echo "$target: built, then fuzzed for $minutes minutes; the output is in $log"
-    cargo $toolchain fuzz run -O -s $sanitizer --target-dir "target/$sanitizer" \
+    cargo fuzz run -O -s $sanitizer --target-dir "target/$sanitizer" \
         --no-default-features "$features" "$target" -- \
         -max_total_time=$((minutes * 60)) -max_len=$max_len -timeout=20 -rss_limit_mb=2048 \
         -malloc_limit_mb=$malloc_limit_mb -print_final_stats=1 >"$log" 2>&1
