@@ -46,7 +46,7 @@ fn entries() -> Vec<Entry<Before>> {
 
 /// A group's entries, vote, and committed and last purged log ids, as JSON.
 async fn seen_before(dir: &Path) -> Value {
-    let log = seawall_openraft::LogOptions::new().first_start(true).node_id(1).open_async(dir).await.unwrap();
+    let log = seawall_openraft::LogOptions::new().durable_state_machines(true).open_async(dir).await.unwrap();
     let mut store = log.group::<Before>(7).await.unwrap();
     let entries = store.try_get_log_entries(..).await.unwrap();
     let vote = store.read_vote().await.unwrap();
@@ -64,7 +64,7 @@ async fn seen_after<C: RaftTypeConfig>(store: &mut later::GroupStore<C>) -> Valu
 
 /// Compares the contents, then appends an entry, raises the vote and purges an entry.
 async fn continue_writing<C: RaftTypeConfig>(dir: &Path, before: &Value) -> Value {
-    let log = later::LogOptions::new().first_start(true).node_id(1).open_async(dir).await.unwrap();
+    let log = later::LogOptions::new().durable_state_machines(true).open_async(dir).await.unwrap();
     let mut store = log.group::<C>(7).await.unwrap();
     assert_eq!(seen_after(&mut store).await, *before);
     let mut entry = before[0][3].clone();

@@ -102,7 +102,7 @@ impl LogOptions {
     /// its last snapshot (`false` by default). The stores then carry out each of openraft's purges.
     ///
     /// An in-memory state machine needs `GroupStore::durable_snapshots` instead. With neither, a
-    /// store [keeps its entries](crate::GroupStore#purging).
+    /// store [keeps its entries](crate::GroupStore#purging), and a purged group does not start.
     #[must_use]
     pub fn durable_state_machines(mut self, yes: bool) -> Self {
         self.stores.durable_state_machines = yes;

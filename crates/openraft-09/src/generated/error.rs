@@ -201,6 +201,19 @@ pub enum Error {
         index: u64,
     },
 
+    /// The group has purged entries, and nothing was declared that keeps their effect. Its log
+    /// cannot rebuild a state that is only in memory.
+    #[error(
+        "group {group} cannot start, because its entries up to {index} were purged and its state may be only in \
+         memory: {ALLOW_PURGES}"
+    )]
+    UndeclaredPurge {
+        /// The group.
+        group: u64,
+        /// The last purged entry.
+        index: u64,
+    },
+
     /// A state machine's snapshot cannot be saved or restored.
     #[error("snapshot of group {group}: {why}")]
     Snapshot {

@@ -90,8 +90,11 @@ impl Log {
 /// | the state machine | `purge` |
 /// |---|---|
 /// | is wrapped with `durable_snapshots` | waits until the stored snapshot covers the entries |
-/// | is [declared durable](crate::LogOptions::durable_state_machines), or has started on a log that was already purged | removes the entries |
+/// | is [declared durable](crate::LogOptions::durable_state_machines) | removes the entries |
 /// | any other | keeps the entries and logs a warning; fails with [`Error::NotDurable`] if the log lacks them |
+///
+/// In the last case, a group that has already been purged does not start: `read_committed` fails
+/// with [`Error::UndeclaredPurge`], and so does `Raft::new`.
 pub struct GroupStore<C: RaftTypeConfig, K: Codec = MessagePack> {
     reader: GroupReader<C, K>,
     writer: Arc<Writer>,
@@ -274,7 +277,14 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         self.reader.raw.save_committed(&committed).await
     }
 
+    /// The last committed log id. openraft reads it only at its start, so this also checks that the
+    /// group may start. [`Log::group`] could not, because a state machine is wrapped after it.
     pub(crate) fn committed(&self) -> Result<Option<LogIdOf<C>>> {
+        let is_wrapped = self.writer.purge_gate.lock().is_some();
+        let is_declared = is_wrapped || self.reader.options.durable_state_machines;
+        if !is_declared && let Some(purged) = self.reader.raw.saved(PURGED)? {
+            return Err(Error::UndeclaredPurge { group: self.reader.raw.id(), index: purged.at.index });
+        }
         let saved = self.reader.raw.saved(COMMITTED)?.filter(|id| !id.bytes.is_empty());
         saved.map(|id| self.reader.decode("log id", &id.bytes)).transpose()
     }
@@ -368,10 +378,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
                 "group {group} has no durable state declared, so its log may grow without limit, and a \
                  member may be unable to install a snapshot: {ALLOW_PURGES}"
             );
-            // Only a durable state machine can have started on a log that was already purged.
-            if self.reader.raw.saved(PURGED)?.is_none() {
-                return self.check_can_replay_upto(id).await;
-            }
+            return self.check_can_replay_upto(id).await;
         }
         self.force_purge(id).await
     }

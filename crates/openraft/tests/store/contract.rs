@@ -78,7 +78,7 @@ async fn log_ids_and_votes_round_trip() {
     store.save_vote(&Vote::new_committed(3, 9)).await.unwrap();
     drop((store, log));
 
-    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new().durable_state_machines(true).open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     assert_eq!(state(&mut store).await, (Some(id(3, 8, 0)), Some(id(3, 9, 2))));
     assert_eq!(store.read_committed().await.unwrap(), Some(id(3, 9, 1)));
@@ -89,7 +89,7 @@ async fn log_ids_and_votes_round_trip() {
     store.save_vote(&Vote::new(5, 1)).await.unwrap();
     drop((store, log));
 
-    let log = LogOptions::new().first_start(true).node_id(1).open_async(dir.path()).await.unwrap();
+    let log = LogOptions::new().durable_state_machines(true).open_async(dir.path()).await.unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     assert_eq!(state(&mut store).await, (Some(id(4, 7, 10)), Some(id(4, 7, 10))));
     assert_eq!(store.read_committed().await.unwrap(), None);

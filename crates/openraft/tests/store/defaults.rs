@@ -7,7 +7,7 @@ use openraft::storage::RaftLogStorage as _;
 use openraft::{Config, ServerState};
 use seawall::Options;
 use seawall::io::sim::SimDisk;
-use seawall_openraft::{GroupStore, Log, LogOptions};
+use seawall_openraft::{Error, GroupStore, Log, LogOptions};
 
 use crate::peers::{Member, Peers, install_snapshot, membership, read_barrier};
 use crate::support::Nodes;
@@ -130,18 +130,27 @@ async fn a_snapshot_that_is_installed_only_in_memory_stops_a_member_that_can_res
     }
 }
 
-/// As a group of an earlier release is, or one that was migrated from another store.
+/// As a group of an earlier release may be, or one that was migrated from another store.
 #[tokio::test]
-async fn a_group_that_was_already_purged_keeps_purging() {
+async fn a_purged_group_starts_only_once_its_state_is_declared_durable() {
     let disk = killed_after_a_write(1, &[1]).await;
     let declared = LogOptions::new().durable_state_machines(true);
-    let steps = [(LogOptions::new(), 10, None), (declared, 20, Some(20)), (LogOptions::new(), 30, Some(30))];
-    for (options, upto, purged) in steps {
-        let (log, mut store) = open(&disk, options).await;
-        store.purge(id(1, 1, upto)).await.unwrap();
-        assert_eq!(store.get_log_state().await.unwrap().last_purged_log_id.map(|id| id.index), purged);
-        log.close().await.unwrap();
-    }
+    let (log, mut store) = open(&disk, declared.clone()).await;
+    store.purge(id(1, 1, 20)).await.unwrap();
+    log.close().await.unwrap();
+    let mut machine = StateMachine::default();
+    machine.set_applied(id(1, 1, 20));
+
+    let (log, mut store) = open(&disk, LogOptions::new()).await;
+    let refused = start(&mut store, &mut machine).await.unwrap_err().to_string();
+    assert!(refused.contains(&Error::UndeclaredPurge { group: 1, index: 20 }.to_string()), "{refused}");
+    assert!(refused.contains("`LogOptions::durable_state_machines(true)`"), "{refused}");
+    store.purge(id(1, 1, 30)).await.unwrap();
+    assert_eq!(store.get_log_state().await.unwrap().last_purged_log_id, Some(id(1, 1, 20)));
+    log.close().await.unwrap();
+
+    let (_log, mut store) = open(&disk, declared).await;
+    start(&mut store, &mut machine).await.unwrap();
 }
 
 /// The upgrade step for a durable state machine that has installed a snapshot beyond the log.

@@ -62,7 +62,8 @@ async fn see(log: &Log) -> String {
 /// Opens the directory, and returns the verdict of `verify` and the contents as text.
 async fn open(dir: &Path) -> (Log, String) {
     let verdict = groups::inspect::verify(dir).unwrap().verdict();
-    let options = LogOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(32 << 10));
+    let options =
+        LogOptions::new().durable_state_machines(true).node_id(1).wal(Options::new().segment_size(32 << 10));
     let log = options.open(dir).unwrap();
     let found = format!("{verdict:?}\n{}", see(&log).await);
     (log, found)
