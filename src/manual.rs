@@ -12,6 +12,10 @@ mod embed_migration {}
 #[doc = include_str!("../docs/embed/node.md")]
 mod embed_node {}
 
+#[cfg(feature = "raft")]
+#[doc = include_str!("../docs/embed/own-ready-handling.md")]
+mod embed_own_ready_handling {}
+
 #[doc = include_str!("../docs/log/async.md")]
 mod log_async {}
 

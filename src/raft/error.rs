@@ -307,7 +307,8 @@ with_group_errors! {
             index: u64,
         },
 
-        /// An applied index, or the index of a checkpoint, is beyond the stored commit index.
+        /// An applied index, or the index of a checkpoint, is beyond the stored commit index, and
+        /// raft has not handed that entry out as committed.
         #[error(
             "group {group}: applied {index} is beyond the stored commit index {commit}. If raft has committed that \
              entry, store the commit index first: stage the HardState, `WriteBatch::light_ready` or \
@@ -383,7 +384,7 @@ with_group_errors! {
             why: &'static str,
         },
 
-        /// A driver cannot start on this group.
+        /// Raft cannot start on this group, or must not have been started.
         #[error("group {group} cannot be started: {problem}")]
         CannotStart {
             /// The group.
@@ -468,7 +469,7 @@ with_group_errors! {
             current: u64,
         },
 
-        /// A `ConfState` for an index that is not committed.
+        /// A `ConfState` for an index that is not known to be committed.
         #[error(
             "group {group}: ConfState of index {index} is beyond commit {commit}: store the HardState first or in \
              the same batch"
@@ -484,7 +485,7 @@ with_group_errors! {
     }
 }
 
-/// Why a [`ReadyLoop`](super::ReadyLoop) cannot start.
+/// Why raft cannot start on a group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartProblem {
@@ -505,17 +506,25 @@ pub enum StartProblem {
         /// The stored id.
         owner: u64,
     },
-    /// Another `ReadyLoop` or a `Node` drives the group.
-    #[error("another `ReadyLoop` or a `Node` drives it: drop that one first")]
+    /// Another `RawNode`, `ReadyLoop` or `Node` runs on the group.
+    #[error("another `RawNode`, `ReadyLoop` or `Node` drives it: drop that one first")]
     AlreadyDriven,
     /// The member is marked as having lost data, by a restore, a repair or a message that proved
-    /// it. A `RawNode` would vote regardless.
+    /// it, and is its group's only voter.
     #[error(
         "this member may have lost data that it had acknowledged, and its log shows no other voter to catch up from. \
          If the group has gained voters since, replace the member. Otherwise stop the application, and accept the loss: \
          `seawall recover DIR --group GROUP --restored --yes`"
     )]
     LostData,
+    /// The member is marked as having lost data, and the application handles each `Ready` itself.
+    /// Nothing would keep the member from voting before it has caught up.
+    #[error(
+        "this member may have lost votes and entries that it had acknowledged, as after a restore from a backup, and a \
+         bare `RawNode` would vote without them. Run it under `ReadyLoop`, which catches up before it votes, or replace \
+         the member by one with a new id (docs/recover/lost-data.md)"
+    )]
+    NeedsDriver,
     /// The group's state machine is a database, whose position is needed.
     #[error("its snapshots are made on demand: pass its database's position to `ReadyLoop::start_durable`")]
     NeedsPosition,

@@ -89,7 +89,7 @@ fn a_checkpoint_at_an_uncommitted_entry_is_refused() {
     let storage = leader.storage();
     let refused = storage.checkpoint(2, &conf(&[1, 2]), b"x", 0);
     assert!(
-        matches!(refused, Err(seawall::raft::Error::SnapshotBeyondApplied { index: 2, .. })),
+        matches!(refused, Err(seawall::raft::Error::AppliedBeyondCommit { index: 2, .. })),
         "{refused:?}"
     );
     storage.checkpoint(1, &conf(&[1, 2]), b"", 0).unwrap();

@@ -8,7 +8,7 @@ use std::io::Write as _;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use raft::{Config, GetEntriesContext, RaftState, RawNode, Storage, StorageError};
 use seawall::raft::{Error, GroupStorage, ReceivedSnapshot};
-use seawall_test_support::raft::{Node, conf, snapshot, state_at};
+use seawall_test_support::raft::{Node, conf, options, snapshot, state_at};
 
 /// A storage whose snapshots have only metadata.
 #[derive(Clone)]
@@ -102,7 +102,7 @@ fn voter_and_learner() -> [Member; 2] {
     voter.commit(|batch| batch.set_applied(1, 10, 1));
     voter.group(1).save_snapshot(10, members, state_at(10)).unwrap();
     voter.compact(1, 10);
-    let learner = Node::new();
+    let learner = Node::with(options().node_id(2));
     learner.log().create_group(1, ConfState::default()).unwrap();
     [Member::new(1, voter), Member::new(2, learner)]
 }

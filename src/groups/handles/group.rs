@@ -357,6 +357,19 @@ impl Group {
         Some(self.group.bounds()).filter(|bounds| !bounds.is_gone)
     }
 
+    /// Records, in memory only, that no entry up to `index` will ever be replaced.
+    #[inline]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn note_committed(&self, index: u64) {
+        self.group.note_committed(index);
+    }
+
+    /// Whether [`Group::note_committed`] has covered the entry at `index`, and that is durable.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn is_durably_committed(&self, index: u64) -> bool {
+        self.group.is_durably_committed(index, self.shared.store().wal.durable_lsn())
+    }
+
     /// Calls `read` until no truncation has run concurrently. Otherwise its result could mix
     /// entries from before and after the truncation.
     pub(crate) fn read_consistent<T, E: From<Error>>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {

@@ -487,6 +487,12 @@ impl WriteBatch {
         Ok(look(&contents))
     }
 
+    /// As `Group::is_durably_committed`, for the group in slot `nth`. `durable` is the log's LSN.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn is_durably_committed(&self, nth: usize, index: u64, durable: crate::Lsn) -> Result<bool> {
+        Ok(self.staged.at(nth)?.draft.group.is_durably_committed(index, durable))
+    }
+
     /// Read-locks the group in slot `nth`. The contents exclude this batch's changes.
     ///
     /// # Errors

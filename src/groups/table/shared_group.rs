@@ -45,6 +45,8 @@ pub(in crate::groups) struct SharedGroup {
     /// Whether the group is known to be a stream: its state has a stream tag, or it has no tag and
     /// the application has used it as one. Appends must then follow the rules of streams.
     is_stream: AtomicBool,
+    /// The highest index that the group's protocol has reported as committed since the open.
+    committed: AtomicU64,
 }
 
 /// A group's indexes, as they can be read without its lock. Raft asks for them dozens of times for
@@ -94,6 +96,18 @@ impl SharedGroup {
         };
         debug_assert!(self.contents.try_read().is_none_or(|contents| load() == Bounds::of(&contents)));
         load()
+    }
+
+    #[inline]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(in crate::groups) fn note_committed(&self, index: u64) {
+        self.committed.fetch_max(index, Ordering::Release);
+    }
+
+    /// Whether the entry at `index` was reported as committed, and lies below the LSN `durable`.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(in crate::groups) fn is_durably_committed(&self, index: u64, durable: Lsn) -> bool {
+        index <= self.committed.load(Ordering::Acquire) && index < self.contents.read().durable_end(durable)
     }
 
     /// Prefetches the group that an `Arc` has at this address.

@@ -12,14 +12,14 @@ use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, state_fields};
 use super::earlier_group::initial_state;
 use super::keys::RESERVED;
-use super::member_id::stored_member;
+use super::member_id::{self, stored_member};
 use super::raft_shared::RaftShared;
 use super::snapshot::{Meta, NewFiles};
 use super::snapshot_receiver::ReceivedSnapshot;
 use super::state::{Fixed, ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
-use super::validate_batch::{Extent, View};
+use super::validate_batch::{Extent, TermAt, View};
 use crate::groups::{self, KeyScope, Position, Purpose, ReserveUse};
-use crate::raft::error::{Error, Result};
+use crate::raft::error::{Error, Result, StartProblem};
 use crate::{Lsn, SubmitOptions, Ticket, Wait};
 
 /// Operations on groups that become durable atomically.
@@ -112,10 +112,11 @@ impl WriteBatch {
     ///
     /// # Errors
     /// As [`WriteBatch::install_snapshot`], [`WriteBatch::append`] and
-    /// [`WriteBatch::set_hard_state`].
+    /// [`WriteBatch::set_hard_state`]. [`Error::CannotStart`] if the Ready is another member's, or
+    /// if the group may have lost data: do not send its messages.
     #[inline]
     pub fn ready(&mut self, group: u64, rd: &Ready) -> Result<()> {
-        self.stage_ready(group, rd, None)
+        self.stage_own_ready(group, rd, None)
     }
 
     /// Like [`WriteBatch::ready`], for a Ready whose snapshot data was received separately
@@ -127,10 +128,37 @@ impl WriteBatch {
     /// that was received. The received file is then removed when the last clone of `received` is
     /// dropped.
     pub fn ready_received(&mut self, group: u64, rd: &Ready, received: ReceivedSnapshot) -> Result<()> {
-        self.stage_ready(group, rd, Some(received))
+        self.stage_own_ready(group, rd, Some(received))
     }
 
-    fn stage_ready(&mut self, group: u64, rd: &Ready, received: Option<ReceivedSnapshot>) -> Result<()> {
+    /// Stages a Ready of the application's own loop. It may have called `RawNode::new` itself,
+    /// which does not tell the store the member's id.
+    fn stage_own_ready(&mut self, group: u64, rd: &Ready, received: Option<ReceivedSnapshot>) -> Result<()> {
+        let (nth, view) = self.view(group)?;
+        if view.fixed().forgotten.is_some() {
+            return Err(Error::CannotStart { group, problem: StartProblem::NeedsDriver });
+        }
+        let Some(member) = member_id::member_of(rd) else { return self.stage_ready(group, rd, received) };
+        let owner = self.shared.wal().owner();
+        let stored = self.groups.look(nth, |contents| {
+            member_id::check_runs(group, contents, owner, member)?;
+            stored_member(group, contents)
+        })??;
+        self.stage_ready(group, rd, received)?;
+        // A commit index alone may have to use the reserve, which a key would prevent.
+        if stored != Some(member) && rd.must_sync() {
+            member_id::stage(&mut self.groups, group, member)?;
+        }
+        Ok(())
+    }
+
+    /// Stages a Ready of a `RawNode` whose start the store has checked.
+    pub(in crate::raft) fn stage_ready(
+        &mut self,
+        group: u64,
+        rd: &Ready,
+        received: Option<ReceivedSnapshot>,
+    ) -> Result<()> {
         let snapshot = rd.snapshot();
         let has_snapshot = snapshot.get_metadata().index != 0 || received.is_some();
         let (nth, mut view) = self.view(group)?;
@@ -156,7 +184,7 @@ impl WriteBatch {
     pub(in crate::raft) fn last_ready(&mut self, group: u64, rd: &Ready) -> Result<()> {
         let nth = self.groups.existing(group)?;
         if rd.snapshot().has_metadata() || self.views.get(nth).is_some_and(Option::is_some) {
-            return self.ready(group, rd);
+            return self.stage_ready(group, rd, None);
         }
         let hard = self.groups.look(nth, |group| state_fields::hard_of(group.state()))?;
         let mut view = View::new(self.extent(group, nth)?, Fixed { hard, ..Fixed::default() });
@@ -220,9 +248,8 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// Stages the commit index of a LightReady, if it has one. Raft does not require it to be
-    /// stored, but the log takes no applied index and no checkpoint above the stored one. It needs
-    /// no fsync of its own: submit it with [`Flush::WithNext`](crate::Flush).
+    /// Stages the commit index of a LightReady, if it has one. It needs no fsync of its own, unless
+    /// it covers a change of the members: submit it with [`Flush::WithNext`](crate::Flush).
     ///
     /// # Errors
     /// As [`WriteBatch::set_commit`].
@@ -243,14 +270,49 @@ impl WriteBatch {
         Ok(())
     }
 
+    /// Stages a commit index, unless the group's is at least as high.
+    pub(super) fn raise_commit(&mut self, group: u64, index: u64) -> Result<()> {
+        let (_, view) = self.view(group)?;
+        if index > view.fixed().hard.commit {
+            self.set_commit(group, index)?;
+        }
+        Ok(())
+    }
+
+    /// Validates an operation that reports the entry at `index` as applied, and returns the view
+    /// with that operation.
+    ///
+    /// Raft lets the application apply entries before it stores their commit index. So the batch
+    /// raises that index itself, if raft has handed the entry out and the entry is durable. The
+    /// caller's word is not enough, because a wrong index would commit an entry that another leader
+    /// may replace.
+    fn check_applied(
+        &mut self,
+        group: u64,
+        index: u64,
+        check: impl FnOnce(&mut View, TermAt<'_>) -> Result<()>,
+    ) -> Result<(usize, View)> {
+        let (nth, mut view) = self.view(group)?;
+        let hard = Hard { commit: index, ..view.fixed().hard };
+        let raises_commit = index > view.fixed().hard.commit
+            && self.groups.is_durably_committed(nth, index, self.shared.wal().durable_lsn())?;
+        if raises_commit {
+            view.set_hard(hard)?;
+        }
+        check(&mut view, &|index| self.groups.term(nth, index))?;
+        if raises_commit {
+            self.stage_hard(group, hard)?;
+        }
+        Ok((nth, view))
+    }
+
     /// Stages the ConfState in effect from `index` on: the result of `RawNode::apply_conf_change`
-    /// for that entry.
+    /// for that entry. If raft has handed the entry out as committed, the commit index rises to it.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::ConfStateFalls`], [`Error::ConfStateBeyondCommit`].
     pub fn set_conf_state(&mut self, group: u64, index: u64, cs: &ConfState) -> Result<()> {
-        let (nth, mut view) = self.view(group)?;
-        view.set_conf(index)?;
+        let (nth, view) = self.check_applied(group, index, |view, _| view.set_conf(index))?;
         self.groups.set(group, state_fields::CONF, Position { index, term: 0 }, &encode_conf(cs))?;
         self.store_view(nth, view);
         Ok(())
@@ -310,14 +372,14 @@ impl WriteBatch {
 
     /// Stages the applied index. It may lag the state machine; later entries are then applied again
     /// after a restart. An index below the stored one stages nothing, because a state machine that
-    /// restarts from its snapshot passes through such indexes again.
+    /// restarts from its snapshot passes through such indexes again. If raft has handed the entry
+    /// out as committed, the commit index rises to it.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::AppliedBeyondCommit`], [`Error::TermMismatch`].
     pub fn set_applied(&mut self, group: u64, index: u64, term: u64) -> Result<()> {
-        let (nth, mut view) = self.view(group)?;
         let applied = Position { index, term };
-        view.set_applied(&|index| self.groups.term(nth, index), applied)?;
+        let (nth, view) = self.check_applied(group, index, |view, terms| view.set_applied(terms, applied))?;
         if view.fixed().applied == applied {
             self.groups.set(group, state_fields::APPLIED, applied, &[])?;
             self.store_view(nth, view);
@@ -333,10 +395,10 @@ impl WriteBatch {
     /// As [`WriteBatch::set_applied`]; [`Error::AppliedFalls`] for an index below the stored one;
     /// [`Error::SnapshotsAreKept`].
     pub fn set_durably_applied(&mut self, group: u64, index: u64, term: u64) -> Result<()> {
-        let (nth, mut view) = self.view(group)?;
-        let before = view.fixed().applied;
+        let before = self.view(group)?.1.fixed().applied;
         let to = Position { index, term };
-        view.set_durably_applied(&|index| self.groups.term(nth, index), to)?;
+        let (nth, view) =
+            self.check_applied(group, index, |view, terms| view.set_durably_applied(terms, to))?;
         if view.fixed().applied != before {
             self.groups.set(group, state_fields::APPLIED, to, &[])?;
         }
@@ -491,9 +553,7 @@ impl WriteBatch {
     pub(crate) fn note_applied(&mut self, group: u64, at: Position, members: &ConfState) -> Result<()> {
         let (nth, view) = self.view(group)?;
         let stored = *view.fixed();
-        if at.index > stored.hard.commit {
-            self.set_commit(group, at.index)?;
-        }
+        self.raise_commit(group, at.index)?;
         let stored_members = state_fields::checked_conf_of(self.groups.before(nth)?.state());
         if at.index > stored.conf_index && *members != stored_members {
             self.set_conf_state(group, at.index, members)?;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use ::raft::eraftpb::ConfState;
 
-use super::batch::WriteBatch;
 use super::codec::state_fields;
 use super::raft_shared::purpose_of_checkpoint;
 use super::snapshot::{Meta, NewFiles};
@@ -177,17 +176,15 @@ impl GroupStorage {
     /// ignored, and the call only compacts. At index 0 it does nothing. Call it on the thread that
     /// drives raft.
     ///
-    /// `index` is the state machine's position, and must be committed. A loop of your own must
-    /// therefore store the commit index first ([`WriteBatch::light_ready`]), which needs no sync.
+    /// `index` is the state machine's position, so raft must have handed that entry out as
+    /// committed. The stored commit index rises to it, if necessary.
     ///
     /// The next [purge](crate::raft::RaftLog::purge) frees the disk space of the compacted entries.
     /// With a [`ReadyLoop`](crate::raft::ReadyLoop), use its own `checkpoint`, which knows the
     /// members. On a full disk, a small snapshot's file gets its space from the log's reserve.
     ///
     /// # Errors
-    /// [`Error::AppliedBeyondCommit`] for an index above the stored commit index, or
-    /// [`Error::SnapshotBeyondApplied`] if a `ReadyLoop` or `Node` drives the group and has not
-    /// handed that entry out either;
+    /// [`Error::AppliedBeyondCommit`] for an entry that is not known to be committed;
     /// [`Error::EmptyConfState`], [`Error::SnapshotsOnDemand`], [`Error::NoSuchGroup`];
     /// [`Error::Log`] when it cannot be written.
     pub fn checkpoint(
@@ -208,17 +205,10 @@ impl GroupStorage {
     fn check_committed(&self, index: u64) -> Result<()> {
         let group = self.id();
         let commit = state_fields::commit_of(self.read()?.state());
-        if index <= commit {
+        if index <= commit || self.as_group().is_durably_committed(index) {
             return Ok(());
         }
-        // Under backpressure, a driver hands out entries before it has stored their commit index.
-        match self.shared().handed_out(group) {
-            Some(handed_out) if index <= handed_out => Ok(()),
-            Some(handed_out) => {
-                Err(Error::SnapshotBeyondApplied { group, index, applied: handed_out.max(self.applied().0) })
-            }
-            None => Err(Error::AppliedBeyondCommit { group, index, commit }),
-        }
+        Err(Error::AppliedBeyondCommit { group, index, commit })
     }
 
     /// The index of the group's newest checkpoint; 0 without one.
@@ -251,26 +241,5 @@ impl GroupStorage {
         let is_corrupt = self.as_group().corrupt_file().is_some();
         let covers = |file: SnapshotRef| file.at.index > index || (file.at.index == index && !is_corrupt);
         Ok(!newest.is_some_and(covers))
-    }
-
-    /// Builds a small batch for this group with `stage`, and submits it. Builds it again if another
-    /// thread has written to the group in between. The batch may use the disk space that is
-    /// reserved for a full disk, because it lets a purge free space.
-    pub(in crate::raft) fn submit_until_admitted(
-        &self,
-        flush: Flush,
-        mut stage: impl FnMut(&mut WriteBatch) -> Result<()>,
-    ) -> Result<Ticket> {
-        let log = self.log();
-        loop {
-            // A batch finds its group by id, which may belong to a new group by now.
-            drop(self.read()?);
-            let mut batch = log.batch();
-            batch.allow_reserve();
-            match stage(&mut batch).and_then(|()| log.submit_with(batch, flush)) {
-                Err(Error::BatchConflict { .. }) => {}
-                submitted => return submitted,
-            }
-        }
     }
 }

@@ -6,8 +6,9 @@
 //! | is founded with this member | above the earlier term |
 //! | joins, or begins after an entry | without that term, or it would ignore a leader with a lower one |
 //!
-//! A joining member therefore relies on its driver, which moves above
-//! [`GroupStorage::earlier_term`], and tells such a leader of that.
+//! A joining member therefore learns [`GroupStorage::earlier_term`] when raft starts. A driver
+//! moves above it, and tells such a leader of that. [`GroupStorage::start`] moves to it, with a
+//! vote for the member itself.
 
 use ::raft::eraftpb::ConfState;
 

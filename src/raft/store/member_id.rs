@@ -1,10 +1,11 @@
 //! Binds each group to the id of its member, so that no other member starts on its votes and
 //! entries.
 //!
-//! **Invariant.** A group has a stored member id no later than the first vote or entry that a
-//! driver writes. That id is in the group's key [`MEMBER_ID`]. A host has only its log's node id,
+//! **Invariant.** A group has a stored member id no later than its first vote or entry. It is in the group's key [`MEMBER_ID`]. A host has only its log's node id,
 //! so the key also tells the application's groups from the host's.
 //!
+//! * A `RawNode` that the application has created itself shows its id only in its messages. The
+//!   batch that stores their Ready checks and stores the id.
 //! * The key is submitted without a sync. Every later write of the group follows it in the log, so
 //!   a crash that loses the key loses those writes too.
 //! * A full disk refuses the key, which must not use the reserve. The driver starts regardless,
@@ -15,6 +16,8 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ::raft::Ready;
+use ::raft::eraftpb::{Message, MessageType};
 use parking_lot::Mutex;
 
 use super::codec::state_fields;
@@ -67,13 +70,35 @@ fn other_node(group: u64, configured: u64, owner: u64) -> Error {
     Error::CannotStart { group, problem: StartProblem::OtherNode { configured, owner } }
 }
 
-fn stage(batch: &mut groups::WriteBatch, group: u64, id: u64) -> groups::Result<()> {
+/// Fails unless the member `id` may run the group, in a log with the node id `owner`.
+pub(super) fn check_runs(group: u64, contents: &GroupContents, owner: Option<u64>, id: u64) -> Result<()> {
+    match owner {
+        Some(owner) if owner != id => Err(other_node(group, id, owner)),
+        Some(_) => Ok(()),
+        None => check_member(group, contents, id),
+    }
+}
+
+/// The member whose Ready this is, if the Ready has a message that tells.
+pub(super) fn member_of(ready: &Ready) -> Option<u64> {
+    // A forwarded request names its original sender, or the next leader.
+    let is_forwarded = |message: &Message| {
+        matches!(
+            message.get_msg_type(),
+            MessageType::MsgPropose | MessageType::MsgReadIndex | MessageType::MsgTransferLeader
+        )
+    };
+    let mut messages = ready.persisted_messages().iter().chain(ready.messages());
+    messages.find(|message| !is_forwarded(message)).map(|message| message.from)
+}
+
+pub(super) fn stage(batch: &mut groups::WriteBatch, group: u64, id: u64) -> groups::Result<()> {
     batch.allow_exceeding_key_limit();
     batch.put(group, MEMBER_ID, &encode(id))
 }
 
 impl GroupStorage {
-    /// Whether a driver of the application has run this group, and not only a host.
+    /// Whether the application has run this group, and not only a host.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`].
@@ -82,17 +107,16 @@ impl GroupStorage {
         Ok(self.as_group().has_member_id()?)
     }
 
-    /// Makes sure that this group belongs to the member `id`. A driver calls this before it writes.
-    /// It waits for no sync.
+    /// Makes sure that this group belongs to the member `id`. Every start calls this before it
+    /// writes. It waits for no sync.
     pub(in crate::raft) fn bind_member(&self, id: u64, is_hosted: bool) -> Result<()> {
         let group = self.id();
         let shared = self.shared();
         let stored = stored_member(group, &*self.read()?)?;
-        match shared.wal().owner() {
-            Some(owner) if owner != id => return Err(other_node(group, id, owner)),
-            Some(_) if is_hosted && stored.is_none() => return Ok(()),
-            Some(_) => {}
-            None => check_member(group, &*self.read()?, id)?,
+        let owner = shared.wal().owner();
+        check_runs(group, &*self.read()?, owner, id)?;
+        if is_hosted && owner.is_some() && stored.is_none() {
+            return Ok(());
         }
         let deferred = shared.deferred_member_ids();
         deferred.remove(group);

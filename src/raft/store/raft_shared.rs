@@ -1,10 +1,9 @@
 //! The state shared by all handles on a Raft log: the groups, the snapshot files and the
 //! threads.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::raft::eraftpb::ConfState;
 use parking_lot::{Mutex, RwLockReadGuard};
@@ -43,9 +42,8 @@ pub(crate) struct RaftShared {
 struct Files {
     snapshots: Arc<SnapshotDir>,
     references: References,
-    /// The groups that currently have a driver. Once it has started, it shares the index of the
-    /// last entry that it has handed out.
-    driven: Mutex<HashMap<u64, Option<Arc<AtomicU64>>>>,
+    /// The groups on which a `RawNode` was started, and is still running.
+    driven: Mutex<HashSet<u64>>,
     entry_budget: EntryBudget,
     postponed_keys: PostponedKeys,
     deferred_member_ids: DeferredMemberIds,
@@ -73,13 +71,6 @@ pub(crate) struct Drive {
 }
 
 impl Drive {
-    /// Returns the cell from which [`RaftShared::handed_out`] answers until the guard is dropped.
-    pub(crate) fn share_handed_out(&self, index: u64) -> Arc<AtomicU64> {
-        let cell = Arc::new(AtomicU64::new(index));
-        self.shared.files.driven.lock().insert(self.group, Some(Arc::clone(&cell)));
-        cell
-    }
-
     /// Streams the group's snapshots until the guard is dropped.
     pub(crate) fn streaming_snapshots(mut self) -> Drive {
         self.shared.providers().stream(self.group);
@@ -204,20 +195,10 @@ impl RaftShared {
 
     /// Claims the right to drive this group. `None` if it is already claimed.
     pub(crate) fn drive(&self, group: u64) -> Option<Drive> {
-        match self.files.driven.lock().entry(group) {
-            Entry::Occupied(_) => return None,
-            Entry::Vacant(free) => free.insert(None),
-        };
-        Some(Drive { shared: self.clone(), group, streams_snapshots: false })
-    }
-
-    /// The index of the last entry that the group's driver has handed out; `None` without a driver.
-    pub(crate) fn handed_out(&self, group: u64) -> Option<u64> {
-        let driven = self.files.driven.lock();
-        match driven.get(&group)? {
-            Some(index) => Some(index.load(Ordering::Acquire)),
-            None => Some(0),
+        if !self.files.driven.lock().insert(group) {
+            return None;
         }
+        Some(Drive { shared: self.clone(), group, streams_snapshots: false })
     }
 
     /// Whether more than one group has a driver.

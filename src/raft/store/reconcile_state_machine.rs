@@ -45,9 +45,12 @@ pub struct Start {
 }
 
 impl GroupStorage {
-    /// Prepares the start of raft for a state machine that contains everything up to the entry at
-    /// `index` and `term`; `(0, 0)` if it is empty. Raises the stored commit index if the state
-    /// machine is ahead of it; this is durable when the call returns.
+    /// Prepares `RawNode::new` on a `Storage` of your own that delegates to this group. Otherwise
+    /// call [`GroupStorage::start`].
+    ///
+    /// The state machine contains everything up to the entry at `index` and `term`; `(0, 0)` if it
+    /// is empty. The call durably raises the stored commit index if the state machine is ahead of
+    /// it.
     ///
     /// For an in-memory state machine, pass the index and term of the snapshot that it was restored
     /// from (`Recovered::snapshot`), not `Recovered::applied`: the entries in between would be

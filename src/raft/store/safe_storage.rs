@@ -14,33 +14,36 @@
 //! These answers are false, so the real error is recorded. The caller must check for it before it
 //! uses any of raft's output.
 
-use std::io::Write as _;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Wake, Waker};
 
 use ::raft::eraftpb::{Entry, Snapshot};
-use ::raft::{GetEntriesContext, RaftState, RawNode, Ready, Storage, StorageError};
+use ::raft::{Config, GetEntriesContext, RaftState, RawNode, Ready, Storage, StorageError};
 use parking_lot::RwLockReadGuard;
+use slog::Logger;
 
 use super::async_fetch::Fetcher;
 use super::intact_reads::possible_change;
+use super::raft_shared::Drive;
+use super::read_purpose::ReadPurpose;
 use super::storage::{GroupStorage, last, term_in};
 use super::written_entries::WrittenEntries;
 use crate::groups::raft_interface::GroupContents;
 use crate::raft::error::{Error, Result};
 use crate::util::size_conversions::in_memory;
 
-/// The most entries that one of a driver's reads returns. Raft limits a read by the entries'
-/// encoded size, and a small entry takes ten times as much memory.
+/// The most entries that a driver's read, or a search for a change, returns.
+/// Raft limits a read by the encoded size, and a small entry takes ten times as much memory.
 const MAX_ENTRIES: u64 = 1 << 16;
 
-/// A `Storage` for one group whose errors do not make raft panic. For applications that drive
-/// `RawNode` themselves.
+/// A `Storage` for one group whose errors do not make raft panic. [`GroupStorage::start`] returns a
+/// `RawNode` on it, for an application that handles each `Ready` itself.
 ///
 /// When a read fails or the group was removed, raft gets a harmless answer and the error is
-/// recorded. Check [`SafeStorage::error`] after each call of `RawNode`. If it is set, discard
-/// everything that the call returned, and drop the `RawNode`. Other groups are not affected.
+/// recorded. [`SafeStorage::save_ready`] and [`SafeStorage::save_commit`] return it. A loop that
+/// writes through a `WriteBatch` must check [`SafeStorage::error`] instead. After an error, discard
+/// raft's output, and drop the `RawNode`. Other groups are not affected.
 ///
 /// A [`ReadyLoop`](crate::raft::ReadyLoop) or a [`Node`](crate::raft::Node) does this
 /// automatically.
@@ -49,14 +52,13 @@ const MAX_ENTRIES: u64 = 1 << 16;
 ///
 /// ```
 /// # use raft::eraftpb::ConfState;
-/// use raft::RawNode;
-/// use seawall::raft::{RaftOptions, ReadyLoop, SafeStorage};
+/// use seawall::raft::{RaftOptions, ReadyLoop};
 ///
 /// # let dir = tempfile::tempdir()?;
 /// # let logger = slog::Logger::root(slog::Discard, slog::o!());
 /// let log = RaftOptions::new().first_start(true).open(dir.path())?;
 /// let storage = log.create_group(7, ConfState::from((vec![1], vec![])))?;
-/// let mut raw = RawNode::new(&ReadyLoop::config(1), SafeStorage::new(storage), &logger)?;
+/// let mut raw = storage.start(&ReadyLoop::config(1), &logger, &Default::default())?;
 /// log.remove_group(7)?;
 /// drop(raw.campaign()); // would panic with the group itself as its storage
 /// assert!(raw.store().error().is_some());
@@ -80,6 +82,10 @@ pub struct SafeStorage {
     /// Set while raft repeats a read that has failed in the background, so that the read on this
     /// thread finds the corrupt entry.
     is_repeating_fetch: bool,
+    /// Set while the store itself creates the `RawNode`, and decides whether a marked group starts.
+    is_starting: bool,
+    /// The exclusive right to run raft on the group, unless a driver has it.
+    drive: Option<Arc<Drive>>,
 }
 
 /// The committed entries that a driver lets raft put into a Ready.
@@ -102,36 +108,15 @@ impl Wake for WeakWaker {
     }
 }
 
-/// Why raft reads entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
-    Send,
-    Apply,
-    /// It looks for a configuration change that is committed and not applied.
-    FindChange,
-}
-
-impl Purpose {
-    fn of(context: &GetEntriesContext) -> Purpose {
-        if context.can_async() {
-            return Purpose::Send;
-        }
-        // Raft shows the rest of a context only through `Debug`.
-        let mut text = [0; 48];
-        drop(write!(text.as_mut_slice(), "{context:?}"));
-        let is = |name: &[u8]| text.windows(name.len()).any(|window| window == name);
-        if is(b"TransferLeader") || is(b"CommitByVote") { Purpose::FindChange } else { Purpose::Apply }
-    }
-
-    /// The entries that replace unreadable ones. The search of raft's master branch panics if it
-    /// gets none.
-    fn stand_in(self) -> Vec<Entry> {
-        if self == Purpose::FindChange { vec![possible_change()] } else { Vec::new() }
-    }
+/// The entries that replace unreadable ones. The search of raft's master branch panics if it gets
+/// none.
+fn stand_in(purpose: ReadPurpose) -> Vec<Entry> {
+    if purpose == ReadPurpose::FindChange { vec![possible_change()] } else { Vec::new() }
 }
 
 impl SafeStorage {
-    /// Wraps a group for a new `RawNode`.
+    /// Wraps a group, for a `Storage` of your own that delegates to it. Otherwise call
+    /// [`GroupStorage::start`], which also checks the member's id and the state machine's position.
     #[must_use]
     pub fn new(group: GroupStorage) -> SafeStorage {
         SafeStorage {
@@ -143,7 +128,31 @@ impl SafeStorage {
             committed_reads: None,
             stops_at_corruption: false,
             is_repeating_fetch: false,
+            is_starting: false,
+            drive: None,
         }
+    }
+
+    /// Like `RawNode::new`, even for a marked group.
+    pub(super) fn new_raw_node(
+        config: &Config,
+        group: GroupStorage,
+        logger: &Logger,
+    ) -> ::raft::Result<RawNode<SafeStorage>> {
+        let store = SafeStorage { is_starting: true, ..SafeStorage::new(group) };
+        let mut raw = RawNode::new(config, store, logger)?;
+        raw.mut_store().is_starting = false;
+        Ok(raw)
+    }
+
+    pub(super) fn hold(&mut self, drive: Arc<Drive>) {
+        self.drive = Some(drive);
+    }
+
+    /// Whether a driver handles the Readys of this store's `RawNode`.
+    #[inline]
+    pub(super) fn has_ready_loop(&self) -> bool {
+        self.ready_loop.strong_count() > 0
     }
 
     /// The group.
@@ -288,7 +297,7 @@ impl SafeStorage {
         }
         let range = range.start..range.end.min(range.start + MAX_ENTRIES);
         let read = self.read_entries(range, Some(max_size), GetEntriesContext::empty(false));
-        self.answer_entries(read, Purpose::Apply)
+        self.answer_entries(read, ReadPurpose::Apply)
     }
 
     /// Answers raft from the written entries until the result is dropped.
@@ -328,9 +337,9 @@ impl SafeStorage {
     fn answer_entries(
         &self,
         read: Result<Option<Vec<Entry>>>,
-        purpose: Purpose,
+        purpose: ReadPurpose,
     ) -> ::raft::Result<Vec<Entry>> {
-        let for_member = purpose == Purpose::Send;
+        let for_member = purpose == ReadPurpose::Send;
         // Raft accepts "temporarily unavailable" only when it reads entries to send to a member.
         let later = || Err(StorageError::LogTemporarilyUnavailable.into());
         match read {
@@ -339,7 +348,7 @@ impl SafeStorage {
             // Raft then sends a snapshot instead.
             Err(Error::BelowFirst { .. }) if for_member => Err(StorageError::Compacted.into()),
             Err(e) if for_member => self.record_error(e, later()),
-            Err(e) => self.record_error(e, Ok(purpose.stand_in())),
+            Err(e) => self.record_error(e, Ok(stand_in(purpose))),
         }
     }
 
@@ -378,7 +387,7 @@ impl SafeStorage {
     /// group, without the driver's knowledge.
     #[inline]
     fn is_current(&self, index: u64) -> bool {
-        self.ready_loop.strong_count() > 0
+        self.has_ready_loop()
             && self
                 .group
                 .bounds()
@@ -389,6 +398,9 @@ impl SafeStorage {
 impl Storage for SafeStorage {
     /// Errors are passed through, because `RawNode::new` returns them.
     fn initial_state(&self) -> ::raft::Result<RaftState> {
+        if self.is_starting {
+            return Ok(self.group.raft_state()?);
+        }
         self.group.initial_state()
     }
 
@@ -401,19 +413,17 @@ impl Storage for SafeStorage {
     ) -> ::raft::Result<Vec<Entry>> {
         let max_size = max_size.into();
         if context.can_async() {
-            return self.answer_entries(self.read_entries(low..high, max_size, context), Purpose::Send);
+            return self.answer_entries(self.read_entries(low..high, max_size, context), ReadPurpose::Send);
         }
         if let Some(reads) = self.committed_reads {
             return self.committed(low..high, max_size.unwrap_or(::raft::NO_LIMIT), reads);
         }
-        if self.group.has_driver() && Purpose::of(&context) == Purpose::FindChange {
-            return self.answer_entries(self.stand_ins(low..high), Purpose::FindChange);
+        let purpose = ReadPurpose::of(&context);
+        if purpose == ReadPurpose::FindChange {
+            return self.answer_entries(self.stand_ins(low..high), purpose);
         }
-        match self.read_entries(low..high, max_size, GetEntriesContext::empty(false)) {
-            Ok(Some(entries)) => Ok(entries),
-            // Only a failure needs the purpose, which is slow to find.
-            read => self.answer_entries(read, Purpose::of(&context)),
-        }
+        self.group.note_read(high, purpose);
+        self.answer_entries(self.read_entries(low..high, max_size, GetEntriesContext::empty(false)), purpose)
     }
 
     #[inline]
@@ -441,9 +451,6 @@ impl Storage for SafeStorage {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {
-        self.answer_snapshot(match self.group.has_driver() {
-            true => self.group.intact_snapshot_for(request_index, to),
-            false => self.group.snapshot_for(request_index, to),
-        })
+        self.answer_snapshot(self.group.intact_snapshot_for(request_index, to))
     }
 }

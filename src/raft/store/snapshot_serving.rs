@@ -63,7 +63,7 @@ impl GroupStorage {
         match snapshots {
             Snapshots::Kept(Some(newest)) if newest.at.index >= request_index => {
                 drop(group);
-                let may_predate_member = self.has_driver() && newest.at.index < conf_index;
+                let may_predate_member = newest.at.index < conf_index;
                 match self.kept(to, may_predate_member) {
                     // File descriptors can run out when many members lag at once. Raft asks again.
                     Err(Error::Log(e)) if e.is_shortage() => {
@@ -103,8 +103,10 @@ impl GroupStorage {
     }
 
     fn kept(&self, to: u64, may_predate_member: bool) -> Result<Option<Snapshot>> {
-        // The member would discard it, and the leader would wait for the transfer's deadline.
+        // The member would discard it, and the leader would wait for its acknowledgement. A caller
+        // that names no receiver, such as a migration, gets any snapshot.
         if may_predate_member
+            && to != ::raft::INVALID_ID
             && self.snapshot_source()?.is_some_and(|source| !is_listed(source.conf_state(), to))
         {
             return Ok(None);

@@ -13,12 +13,13 @@ use parking_lot::RwLockReadGuard;
 use super::async_fetch::{Fetch, FetchRange};
 use super::codec::{entry, state_fields};
 use super::raft_shared::RaftShared;
+use super::read_purpose::ReadPurpose;
 use super::snapshot::SnapshotSource;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
 use super::validate_batch::compacted;
 use crate::groups::raft_interface::{Bounds, GroupContents};
 use crate::groups::{Group, Position};
-use crate::raft::error::{Error, Missing, Result};
+use crate::raft::error::{Error, Missing, Result, StartProblem};
 
 /// Initial capacity for entries to be read; it grows as they come.
 const CAPACITY: usize = 256;
@@ -31,7 +32,7 @@ pub struct Recovered {
     /// memory restarts from its snapshot, and a durable one may be ahead.
     ///
     /// It is not the value for `raft::Config::applied`: raft would not deliver the entries up to it
-    /// again. Pass the state machine's own position to [`GroupStorage::start_from`].
+    /// again. Pass the state machine's own position to [`GroupStorage::start`].
     pub applied: u64,
     /// Its term.
     pub applied_term: u64,
@@ -119,6 +120,9 @@ pub(in crate::raft) enum Face {
 
 /// A group of a [`RaftLog`](crate::raft::RaftLog); raft's `Storage`.
 ///
+/// Start raft on it with [`ReadyLoop::start`](crate::raft::ReadyLoop::start), or with
+/// [`GroupStorage::start`] if you handle each `Ready` yourself.
+///
 /// A clone is another handle on the same group. Once the group is removed, its handles return
 /// [`Error::NoSuchGroup`] (or empty values where nothing can fail), even if the id is used again.
 /// In a process that did not open the log they return [`OtherProcess`](crate::Error::OtherProcess).
@@ -150,14 +154,9 @@ impl GroupStorage {
         self.fetches
     }
 
-    /// A handle for the `RawNode` of a driver, which asks the application for a new snapshot if the
-    /// stored one is corrupt, or does not list its receiver.
-    pub(in crate::raft) fn driven_by(&self, face: Face) -> GroupStorage {
-        GroupStorage { driver: Some(face), ..self.clone() }
-    }
-
-    pub(super) fn has_driver(&self) -> bool {
-        self.driver.is_some()
+    /// A handle for the `RawNode` of this driver, or of the application's own loop.
+    pub(super) fn driven_by(&self, driver: Option<Face>) -> GroupStorage {
+        GroupStorage { driver, ..self.clone() }
     }
 
     /// Whether the ConfState is stored before the state machine can apply its entry.
@@ -245,8 +244,8 @@ impl GroupStorage {
 
     /// Completes a snapshot installation that a crash interrupted after a durable state machine had
     /// installed the snapshot and before the log had. Returns whether there was anything to
-    /// complete. Call it at start with the state machine's position and configuration; a
-    /// [`Node`](crate::raft::Node) does so automatically.
+    /// complete. It takes the state machine's position and configuration. [`GroupStorage::start`]
+    /// and the drivers call it automatically.
     ///
     /// The log then begins after the snapshot, exactly as if it had not been interrupted. Term and
     /// vote stay, unless the snapshot's term is higher.
@@ -353,6 +352,21 @@ impl GroupStorage {
         collect(&self.group, range, max_size)
     }
 
+    /// The HardState and ConfState that raft starts with, even if the group is marked.
+    pub(super) fn raft_state(&self) -> Result<RaftState> {
+        let group = self.read()?;
+        let hard = state_fields::fixed_of(group.state()).hard;
+        Ok(RaftState::new(hard.to_raft(), state_fields::checked_conf_of(group.state())))
+    }
+
+    /// Learns from a read of raft's that the entries below `end` are committed. The application may
+    /// then report them as applied before it has stored their commit index.
+    pub(super) fn note_read(&self, end: u64, purpose: ReadPurpose) {
+        if purpose == ReadPurpose::Apply {
+            self.group.note_committed(end.saturating_sub(1));
+        }
+    }
+
     /// Reads entries for raft. For a [`Node`](crate::raft::Node), cold (not recently written)
     /// entries are fetched asynchronously if raft allows it, and the result is `None` until they
     /// have arrived.
@@ -395,12 +409,6 @@ impl GroupStorage {
             }
         }
     }
-}
-
-/// The HardState and ConfState that raft starts with.
-fn initial_state_of(group: &GroupContents) -> RaftState {
-    let hard = state_fields::fixed_of(group.state()).hard;
-    RaftState::new(hard.to_raft(), state_fields::checked_conf_of(group.state()))
 }
 
 /// The last entry, or the last compacted one.
@@ -480,8 +488,13 @@ impl SizeLimit {
 }
 
 impl Storage for GroupStorage {
+    /// Fails with [`StartProblem::NeedsDriver`] for a group that may have lost data, so that no
+    /// `RawNode` votes on it.
     fn initial_state(&self) -> ::raft::Result<RaftState> {
-        Ok(initial_state_of(&*self.read()?))
+        if state_fields::fixed_of(self.read()?.state()).forgotten.is_some() {
+            return Err(self.cannot_start(StartProblem::NeedsDriver).into());
+        }
+        Ok(self.raft_state()?)
     }
 
     /// `Compacted` below the first index. A `high` beyond the last index plus one violates the
@@ -496,6 +509,7 @@ impl Storage for GroupStorage {
         if self.bounds().is_some_and(|bounds| high > bounds.end_index) {
             return Err(StorageError::Unavailable.into());
         }
+        self.note_read(high, ReadPurpose::of(&context));
         let entries = self.entries_for(low..high, max_size.into(), context)?;
         Ok(entries.ok_or(StorageError::LogTemporarilyUnavailable)?)
     }
@@ -522,8 +536,9 @@ impl Storage for GroupStorage {
 
     /// The newest snapshot stored beside the log, or one made on demand
     /// ([`SnapshotProvider`](crate::raft::SnapshotProvider)). `SnapshotTemporarilyUnavailable`
-    /// without a snapshot, or with one below `request_index`: the application must save one first
-    /// ([`GroupStorage::save_snapshot`]), or its provider is still making one; raft asks again.
+    /// without a snapshot, with one below `request_index`, or with one from before the member `to`
+    /// was added: the application must save one first ([`GroupStorage::checkpoint`]), or its
+    /// provider is still making one; raft asks again.
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {
         Ok(self.snapshot_for(request_index, to)?.ok_or(StorageError::SnapshotTemporarilyUnavailable)?)
     }

@@ -12,7 +12,8 @@ use crate::groups::Position;
 use crate::raft::ReadyLoop;
 use crate::raft::drivers::ready_loop::snapshots::outgoing::TransferLimits;
 use crate::raft::drivers::ready_loop::snapshots::transfers::HoldLimits;
-use crate::raft::drivers::ready_loop::start::{MAX_APPLY_SIZE, MAX_INFLIGHT};
+use crate::raft::drivers::ready_loop::start::MAX_APPLY_SIZE;
+use crate::raft::store::start::MAX_INFLIGHT;
 
 /// The space that a node's largest entry leaves in a batch: for the entry's record header, and the
 /// records for a HardState, an applied index and a ConfState with a hundred members.

@@ -15,7 +15,7 @@ use super::trace;
 use crate::groups::Position;
 use crate::groups::raft_interface::is_unreadable;
 use crate::raft::drivers::ready_loop::guards::is_only_voter;
-use crate::raft::drivers::ready_loop::start::{StateMachine, finish_announced};
+use crate::raft::drivers::ready_loop::start::StateMachine;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::store::storage::Face;
 use crate::raft::{
@@ -106,7 +106,7 @@ fn prepare_start(config: &NodeConfig, storage: &GroupStorage) -> NodeResult<()> 
             (Some(at), Some(members)) => {
                 let mut position = SnapshotMetadata { index: at.index, term: at.term, ..Default::default() };
                 position.set_conf_state((**members).clone());
-                finish_announced(storage, &position)?;
+                storage.finish_announced(&position)?;
             }
             (Some(at), None) if announced != Some((at.index, at.term)) => {}
             _ => {

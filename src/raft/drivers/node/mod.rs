@@ -51,7 +51,6 @@ use self::reads::Reads;
 use self::snapshot::incoming::Incoming;
 #[cfg(doc)]
 use crate::raft::ReadyLoop;
-use crate::raft::drivers::ready_loop::start::claim;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::{Error, GroupStorage, Refusal};
 
@@ -107,9 +106,8 @@ impl Node {
             storage.shared().log().leave_purges_to_caller();
         }
         let config = config.clamp_to_log(storage.shared().wal());
-        let drive = claim(&config.raft, &storage, config.is_hosted)
-            .map_err(NodeError::of_start)?
-            .streaming_snapshots();
+        let drive =
+            storage.claim(&config.raft, config.is_hosted).map_err(NodeError::of_start)?.streaming_snapshots();
         let is_hosted = config.is_hosted;
         let storage = if config.retains_entries { storage.retaining_entries() } else { storage };
         let node = Node::start(config, &storage.fetching(), &Arc::new(drive))?;

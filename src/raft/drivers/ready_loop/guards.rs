@@ -14,16 +14,7 @@
 use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{Raft, Storage};
 
-/// Whether this node is the only voter, which elects itself without sending a message. Unlike
-/// `ProgressTracker::is_singleton`, this also covers a joint configuration in which it is the only
-/// voter of both halves.
-#[inline]
-pub(in crate::raft) fn is_only_voter<S: Storage>(raft: &Raft<S>) -> bool {
-    let members = raft.prs();
-    let voters = members.iter().len() - members.conf().learners().len();
-    debug_assert_eq!(voters, members.conf().voters().ids().iter().count());
-    raft.promotable() && voters == 1
-}
+pub(in crate::raft) use crate::raft::store::raft_rules::is_only_voter;
 
 /// Whether raft accepts `index` as its new applied index. After a snapshot, its applied index may
 /// already be higher, and a database reports a snapshot before the log has it.

@@ -40,7 +40,6 @@ pub(super) mod writer;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::raft::RawNode;
 use ::raft::eraftpb::{Entry, EntryType, MessageType};
@@ -105,8 +104,6 @@ pub struct ReadyLoop {
     saving: Option<PendingFile>,
     /// A compaction that has left entries for the receiver of a snapshot.
     deferred: Option<Compaction>,
-    /// [`ReadyLoop::applied`], for the checks of `GroupStorage::checkpoint` on any thread.
-    handed_out: Arc<AtomicU64>,
     _answers_from_memory: Arc<()>,
     /// The exclusive right to drive the group. Declared last so that it is released last.
     drive: Arc<Drive>,
@@ -301,7 +298,7 @@ impl ReadyLoop {
     #[inline(always)]
     fn note_handed_out(&mut self, raw: &mut RawNode<SafeStorage>, index: u64) {
         self.writer.applying.handed_out = index;
-        self.handed_out.store(index, Ordering::Release);
+        self.writer.storage().as_group().note_committed(index);
         if self.writer.face == Face::ReadyLoop {
             self.writer.note_applied(raw, index);
         }

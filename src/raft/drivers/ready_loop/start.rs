@@ -9,16 +9,14 @@ use slog::Logger;
 use super::ReadyLoop;
 use super::checkpoint_requests::CheckpointRequests;
 use super::clock::Clock;
-use super::guards::is_only_voter;
 use super::input::snapshot_request::SnapshotRequest;
 use super::snapshots::outgoing::Outgoing;
 use super::writer::ReadyWriter;
+#[cfg(doc)]
+use crate::raft::Error;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::store::storage::Face;
-use crate::raft::{Error, GroupStorage, Result, SafeStorage, SnapshotPolicy, StartProblem};
-
-/// Upper bound for `Config::max_inflight_msgs`. Raft preallocates 8 bytes per slot for each peer.
-pub(in crate::raft) const MAX_INFLIGHT: usize = 1 << 24;
+use crate::raft::{GroupStorage, Result, SafeStorage, SnapshotPolicy, StartProblem};
 
 /// The bytes of entries in one piece of work, unless the application has set a limit.
 pub(in crate::raft) const MAX_APPLY_SIZE: u64 = 16 << 20;
@@ -74,9 +72,9 @@ impl ReadyLoop {
         storage: GroupStorage,
         logger: &Logger,
     ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
-        let drive = Arc::new(claim(config, &storage, false)?);
+        let drive = Arc::new(storage.claim(config, false)?);
         if storage.snapshot_policy() == SnapshotPolicy::OnDemand {
-            return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::NeedsPosition });
+            return Err(storage.cannot_start(StartProblem::NeedsPosition));
         }
         let state = StateMachine { index: config.applied, term: None, restores: true };
         ReadyLoop::start_at(state, Face::ReadyLoop, config, storage, logger, drive)
@@ -97,19 +95,17 @@ impl ReadyLoop {
         logger: &Logger,
         position: &SnapshotMetadata,
     ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
-        let drive = Arc::new(claim(config, &storage, false)?);
+        let drive = Arc::new(storage.claim(config, false)?);
         if storage.snapshot_policy() == SnapshotPolicy::Kept {
-            return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::KeepsSnapshots });
+            return Err(storage.cannot_start(StartProblem::KeepsSnapshots));
         }
-        if storage.shared().providers().provider(storage.id()).is_none() {
-            return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::NoProvider });
-        }
-        finish_announced(&storage, position)?;
+        storage.check_provider()?;
+        storage.finish_announced(position)?;
         let state = StateMachine { index: position.index, term: Some(position.term), restores: false };
         ReadyLoop::start_at(state, Face::ReadyLoop, config, storage, logger, drive)
     }
 
-    /// Starts raft on a group that [`claim`] has granted.
+    /// Starts raft on a group that `GroupStorage::claim` has granted.
     pub(in crate::raft) fn start_at(
         state: StateMachine,
         face: Face,
@@ -118,7 +114,7 @@ impl ReadyLoop {
         logger: &Logger,
         drive: Arc<Drive>,
     ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
-        wait_until_durable(&storage)?;
+        storage.wait_until_durable()?;
         let restore = if state.restores { snapshot_to_restore(&storage, state.index)? } else { None };
         let (start, _commit) = match (restore.as_ref().map(Snapshot::get_metadata), state.term) {
             (Some(snapshot), _) => storage.submit_start(snapshot.index, snapshot.term)?,
@@ -129,17 +125,10 @@ impl ReadyLoop {
             }
         };
         let mut config = Config { applied: start.applied, ..config.clone() };
-        config.max_inflight_msgs = config.max_inflight_msgs.min(MAX_INFLIGHT);
         if config.max_committed_size_per_ready == ::raft::NO_LIMIT {
             config.max_committed_size_per_ready = MAX_APPLY_SIZE;
         }
-        let group = storage.id();
-        let mut raw = RawNode::new(&config, SafeStorage::new(storage.driven_by(face)), logger)
-            .map_err(|e| invalid_config(group, &e))?;
-        // No leader could bring it up to date.
-        if is_only_voter(&raw.raft) && storage.recovered().forgotten.is_some() {
-            return Err(Error::CannotStart { group, problem: StartProblem::LostData });
-        }
+        let mut raw = storage.new_raw_node(&config, Some(face), logger)?;
         let mut requests = CheckpointRequests::default();
         if face == Face::ReadyLoop {
             storage.shared().log().start_purger()?;
@@ -155,52 +144,11 @@ impl ReadyLoop {
             unsaved: Vec::new(),
             saving: None,
             deferred: None,
-            handed_out: drive.share_handed_out(state.index),
             _answers_from_memory: raw.mut_store().answer_from_memory(),
             drive,
         };
         Ok((raw, ready_loop))
     }
-}
-
-/// Checks that raft may start on this group with this configuration, and claims the group.
-pub(in crate::raft) fn claim(config: &Config, storage: &GroupStorage, is_hosted: bool) -> Result<Drive> {
-    storage.shared().check_opener()?;
-    let group = storage.id();
-    let refuse = |problem| Error::CannotStart { group, problem };
-    // Raft's own check doubles `election_tick`, and overflows.
-    if config.max_election_tick == 0 && config.election_tick > usize::MAX / 2 {
-        return Err(refuse(StartProblem::InvalidConfig { why: "election_tick is out of range".to_owned() }));
-    }
-    config.validate().map_err(|e| invalid_config(group, &e))?;
-    let drive = storage.shared().drive(group).ok_or(refuse(StartProblem::AlreadyDriven))?;
-    storage.bind_member(config.id, is_hosted)?;
-    Ok(drive)
-}
-
-/// Completes an installation that a crash has interrupted after the database had the snapshot, and
-/// before the log had. If the database is ahead for another reason, the start reports that.
-pub(in crate::raft) fn finish_announced(storage: &GroupStorage, position: &SnapshotMetadata) -> Result<()> {
-    if storage.recovered().announced == Some((position.index, position.term)) {
-        storage.finish_snapshot(position)?;
-    }
-    Ok(())
-}
-
-fn invalid_config(group: u64, error: &::raft::Error) -> Error {
-    Error::CannotStart { group, problem: StartProblem::InvalidConfig { why: error.to_string() } }
-}
-
-/// Waits until the group is durable, because raft assumes that its initial state is. An earlier
-/// driver on the same open log may have left a batch in flight. An untouched group does not wait
-/// for the writes of others, or a host would pay a sync for each group that it starts.
-fn wait_until_durable(storage: &GroupStorage) -> Result<()> {
-    let wal = storage.shared().wal();
-    let durable = wal.durable_lsn();
-    if durable < wal.next_lsn() && !storage.read()?.is_untouched(durable) {
-        wal.sync()?;
-    }
-    Ok(())
 }
 
 /// The group's snapshot, if a state machine that has applied the entry at `applied` is behind it.

@@ -49,7 +49,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("ErrorToRaft", "raft-rs is given an error that makes it panic",
         &[at("node", &["fault_isolation::w17_corrupt_entry_fails_applying_node"])], &[
         edit("src/raft/store/safe_storage.rs",
-            "self.record_error(e, Ok(purpose.stand_in()))", "Err(e.into())"),
+            "self.record_error(e, Ok(stand_in(purpose)))", "Err(e.into())"),
     ]),
     mutant("ForgottenVote", "a node votes after losing acknowledged data",
         &[at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"]),
@@ -71,7 +71,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("ChangeRevealedEarly", "a leader reveals a committed change before its commit index is durable",
         &[at("raft_log", &["ready_loop::members::a_leader_that_has_revealed"])], &[
-        edit("src/raft/drivers/ready_loop/writer/readys.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
+        edit("src/raft/store/raft_rules.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
     ]),
     mutant("DeletedEarly", "a member learns of its removal while the others still need its vote",
         &[at("raft_log", &["ready_loop::members::a_member_learns_of_its_removal"])], &[

@@ -17,16 +17,16 @@ pub(super) mod removal;
 
 use std::collections::VecDeque;
 
+use ::raft::RawNode;
 use ::raft::eraftpb::{ConfState, Entry, EntryType};
-use ::raft::{INVALID_ID, RawNode, StateRole};
 
 use self::configurations::Configurations;
 use self::removal::Removal;
 use crate::groups::raft_interface::{Cursor, Put};
 use crate::groups::{ContentProblem, Position};
-use crate::raft::store::codec::conf_change::decode_change;
 use crate::raft::store::codec::conf_state::{decode_conf, encode_conf};
 use crate::raft::store::keys::MEMBER_HISTORY;
+use crate::raft::store::raft_rules::{ChangeError, apply_change};
 use crate::raft::{Error, GroupStorage, Result, SafeStorage, WriteBatch};
 
 const VERSION: u8 = 1;
@@ -46,16 +46,6 @@ pub enum ChangeOutcome {
     Ignored,
 }
 
-/// Why a committed configuration change has no effect. That depends only on the entry and the
-/// configuration, so every member reaches the same verdict.
-#[derive(Debug, thiserror::Error)]
-pub(in crate::raft) enum ChangeError {
-    #[error(transparent)]
-    Unreadable(#[from] ContentProblem),
-    #[error(transparent)]
-    DoesNotFit(#[from] ::raft::Error),
-}
-
 #[derive(Debug)]
 pub(in crate::raft) struct IgnoredChange {
     pub(in crate::raft) at: Position,
@@ -72,19 +62,6 @@ pub(in crate::raft) struct Members {
     /// The committed changes that are not applied yet, oldest first.
     unapplied: VecDeque<Entry>,
     pub(in crate::raft) removal: Removal,
-}
-
-/// Applies the change in a committed entry, and returns the new configuration.
-///
-/// A leader or candidate that is no longer a voter steps down: raft lets it continue, and panics at
-/// its next commit (`Raft::maybe_commit` looks up its own progress).
-fn apply_change(raw: &mut RawNode<SafeStorage>, entry: &Entry) -> Result<ConfState, ChangeError> {
-    let members = raw.apply_conf_change(&decode_change(entry)?)?;
-    let raft = &mut raw.raft;
-    if raft.state != StateRole::Follower && !raft.promotable() {
-        raft.become_follower(raft.term, INVALID_ID);
-    }
-    Ok(members)
 }
 
 fn decode(bytes: &[u8]) -> Result<Option<Configurations>, ContentProblem> {
@@ -203,8 +180,6 @@ impl Members {
                     self.configurations.push(entry.index, members);
                 }
                 Err(why) => {
-                    let logger = &raw.raft.raft_log.unstable.logger;
-                    slog::warn!(logger, "ignoring the configuration change at {}: {}", entry.index, why);
                     ignored
                         .push(IgnoredChange { at: Position { index: entry.index, term: entry.term }, why });
                 }

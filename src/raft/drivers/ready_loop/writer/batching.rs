@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use super::group_write::{GroupWrite, OnBackpressure, Submission, submit_batch};
+use super::group_write::GroupWrite;
 use super::parts;
 use super::pending_writes::SharedTicket;
 use crate::raft::Error;
+use crate::raft::store::group_submit::{OnBackpressure, Submission, submit_batch};
+use crate::raft::store::split_write::is_too_large;
 use crate::{Flush, SubmitOptions};
 
 /// Target size of a batch in bytes of entries. Readys of further groups go into another batch.
@@ -79,7 +81,7 @@ fn submit(mut writes: Vec<GroupWrite<'_>>, flush: Flush, is_part: bool) {
             Err(_) if writes.len() > 1 => {
                 return writes.into_iter().for_each(|write| submit(vec![write], flush, true));
             }
-            Err(e) if parts::is_too_large(&e) => {
+            Err(e) if is_too_large(&e) => {
                 drop(batch);
                 return writes.into_iter().for_each(|write| parts::submit(write, e.clone()));
             }

@@ -7,9 +7,9 @@ use ::raft::{INVALID_ID, Ready, StateRole};
 
 use super::pending_writes::{Awaited, InFlight, SharedTicket, size_in_log};
 use super::{Raw, ReadyWriter};
+use crate::raft::store::group_submit::OnBackpressure;
 use crate::raft::store::storage::Face;
 use crate::raft::{Error, GroupStorage, Result, WriteBatch};
-use crate::{SubmitOptions, Ticket, Wait};
 
 /// A write that can share its batch with those of other groups. It borrows the group's writer and
 /// its `RawNode`, so nothing can intervene before it is submitted.
@@ -90,9 +90,8 @@ impl GroupWrite<'_> {
             }
         }
         match self.writer.incoming.received(ready.snapshot()) {
-            Some(received) => batch.ready_received(group, ready, received.clone())?,
             None if self.writer.face == Face::ReadyLoop => batch.last_ready(group, ready)?,
-            None => batch.ready(group, ready)?,
+            received => batch.stage_ready(group, ready, received.cloned())?,
         }
         if self.writer.face == Face::Node { self.stage_for_node(batch, ready) } else { Ok(()) }
     }
@@ -184,55 +183,6 @@ impl GroupWrite<'_> {
         writer.positions.commit = ready.hs().map_or(writer.positions.commit, |hard_state| hard_state.commit);
         if let Err(e) = writer.advance(raw, ready, None) {
             writer.fail(e);
-        }
-    }
-}
-
-/// The behaviour of a write while the log has no buffer space for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::raft) enum OnBackpressure {
-    Block,
-    /// The write stays with its driver, whose waker is woken when it can proceed.
-    Postpone,
-}
-
-/// The log's answer to a batch that may not wait.
-pub(in crate::raft) enum Submission {
-    Accepted(Ticket),
-    NoBufferSpace { bytes: u64 },
-}
-
-/// Submits a driver's batch.
-pub(super) fn submit_batch(
-    batch: &mut WriteBatch,
-    how: SubmitOptions,
-    on_backpressure: OnBackpressure,
-) -> Result<Submission> {
-    let wait = match on_backpressure {
-        OnBackpressure::Block => Wait::Blocking,
-        OnBackpressure::Postpone => Wait::Never,
-    };
-    Ok(match batch.submit(how.skip_queue(), wait)? {
-        Some(ticket) => Submission::Accepted(ticket),
-        None => Submission::NoBufferSpace { bytes: batch.size_in_log() },
-    })
-}
-
-/// Builds a batch for this group alone, and submits it.
-pub(in crate::raft) fn submit_for_group(
-    storage: &GroupStorage,
-    how: SubmitOptions,
-    on_backpressure: OnBackpressure,
-    stage: impl Fn(&mut WriteBatch) -> Result<()>,
-) -> Result<Submission> {
-    loop {
-        // A batch finds its group by id, which may belong to a new group by now.
-        drop(storage.read()?);
-        let mut batch = storage.log().batch();
-        match stage(&mut batch).and_then(|()| submit_batch(&mut batch, how, on_backpressure)) {
-            // Another thread has saved a snapshot in between.
-            Err(Error::BatchConflict { .. }) => {}
-            submitted => return submitted,
         }
     }
 }

@@ -46,7 +46,7 @@ use ::raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 
 use self::applying::Applying;
 use self::bookkeeping::Positions;
-use self::group_write::{Content, GroupWrite, OnBackpressure, Submission, submit_for_group};
+use self::group_write::{Content, GroupWrite};
 use self::pending_writes::{Persists, SharedTicket, dedup_heartbeat_responses};
 use self::read_rounds::confirm_own_reads;
 use self::readys::Readys;
@@ -57,6 +57,7 @@ use super::snapshots::incoming::{self, Incoming};
 use super::snapshots::install::{Install, Step};
 use super::work::Work;
 use crate::groups::{KeyScope, Position};
+use crate::raft::store::group_submit::{OnBackpressure, Submission, submit_for_group};
 use crate::raft::store::safe_storage::CommittedReads;
 use crate::raft::store::storage::Face;
 use crate::raft::store::waiting_keys::WaitingKeys;

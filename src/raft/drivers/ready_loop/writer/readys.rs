@@ -19,7 +19,7 @@ use ::raft::{Raft, RawNode, ReadState, Ready, StateRole};
 
 use super::pending_writes::{InFlight, Persists, SharedTicket, move_all};
 use super::read_rounds::ReadRounds;
-use crate::raft::drivers::ready_loop::guards::is_only_voter;
+use crate::raft::store::raft_rules::{PreviousWrite, commits_change};
 use crate::raft::store::safe_storage::CommittedReads;
 use crate::raft::{Error, Result, SafeStorage};
 
@@ -124,19 +124,11 @@ impl Readys {
         !is_quiet || self.must_sync(raft) || Reported::of(raft) != self.last
     }
 
-    /// Whether the commit index of a leader's next Ready may be the first to cover a change of the
-    /// members that other voters have helped to commit. A new leader assumes that its last entry is
-    /// a change.
+    /// Whether the next Ready must be synced for its commit index: see [`commits_change`].
     #[inline]
     pub(super) fn commits_change(&self, raft: &Raft<SafeStorage>) -> bool {
-        let newly_committed = self.last.commit + 1..=raft.raft_log.committed;
-        let may_cover_change = if raft.state == StateRole::Leader {
-            newly_committed.contains(&raft.pending_conf_index)
-        } else {
-            // A leader that has just stepped down has forgotten its change, but not its messages.
-            self.last.role == StateRole::Leader && !newly_committed.is_empty()
-        };
-        may_cover_change && !is_only_voter(raft)
+        let may_have_led = self.last.role == StateRole::Leader;
+        commits_change(raft, PreviousWrite { commit: self.last.commit, may_have_led })
     }
 
     /// The term of the last Ready that was advanced.
