@@ -1,12 +1,12 @@
-//! A node is told of its removal only when it may be deleted.
+//! What a node needs to take a checkpoint, or to take over.
 
 use std::sync::Arc;
 
-use raft::eraftpb::{ConfChangeType, Message};
+use raft::eraftpb::Message;
 use seawall::Options;
-use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{Node, NodeConfig, Output, RaftOptions, Role};
-use seawall_test_support::node::{GROUP, Group, LARGE, Member, SOON, change};
+use seawall::io::sim::SimDisk;
+use seawall::raft::{Node, NodeConfig, Output, RaftOptions};
+use seawall_test_support::node::{GROUP, Group, LARGE, Member, SOON};
 use seawall_test_support::raft::conf;
 
 fn start(id: u64, disk: &SimDisk) -> Node {
@@ -41,42 +41,6 @@ fn exchange(leader: &mut Node, follower: &mut Node, mut check: impl FnMut(&Outpu
         settle(leader, &mut check).into_iter().for_each(|message| drop(follower.step(message)));
         settle(follower, |_| {}).into_iter().for_each(|message| drop(leader.step(message)));
     }
-}
-
-/// The first leader restarts before the commit. The other member wins, and commits its own removal.
-#[test]
-fn removed_is_reported_only_when_the_survivor_can_do_without_the_node() {
-    let disk = SimDisk::new();
-    let mut survivor = start(1, &disk);
-    let mut removed = start(2, &SimDisk::new());
-    survivor.campaign().unwrap();
-    exchange(&mut survivor, &mut removed, |_| {});
-    let _proposal = survivor.propose_conf_change(change(2, ConfChangeType::RemoveNode), SOON).unwrap();
-    settle(&mut survivor, |_| {}).into_iter().for_each(|message| removed.step(message).unwrap());
-    settle(&mut removed, |_| {});
-    let mut survivor = start(1, &disk.crash(CrashStyle::LoseAll));
-    removed.campaign().unwrap();
-    let mut is_deleted = false;
-    loop {
-        let messages = settle(&mut removed, |output| is_deleted |= output.removed);
-        if removed.conf_state().voters == [1] {
-            break;
-        }
-        messages.into_iter().for_each(|message| survivor.step(message).unwrap());
-        settle(&mut survivor, |_| {}).into_iter().for_each(|message| removed.step(message).unwrap());
-    }
-
-    for _ in 0..200 {
-        survivor.tick().unwrap();
-        if is_deleted {
-            settle(&mut survivor, |_| {});
-        } else {
-            removed.tick().unwrap();
-            exchange(&mut removed, &mut survivor, |output| is_deleted |= output.removed);
-        }
-    }
-    assert!(is_deleted);
-    assert_eq!(survivor.status().role, Role::Leader);
 }
 
 #[test]

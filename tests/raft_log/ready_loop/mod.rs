@@ -6,7 +6,6 @@ mod backpressure;
 mod cases;
 mod checkpoints;
 mod data_loss;
-mod deleted_members;
 mod fast_paths;
 mod input;
 mod many_groups;

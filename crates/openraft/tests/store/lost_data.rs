@@ -1,7 +1,7 @@
 //! The search for W16 under openraft: the store refuses a group that may have lost data.
-//! `tests/lost_data` has the ways to lose it, and the same search under raft-rs.
+//! `tests/ways_in/lost_data` has the ways to lose it, and the same search under raft-rs.
 
-#[path = "../../../../tests/lost_data/ways.rs"]
+#[path = "../../../../tests/ways_in/lost_data/ways.rs"]
 mod ways;
 
 use std::sync::Arc;

@@ -10,11 +10,10 @@
 //! directory, and a disk image that a peer's message reveals. The member then starts with the
 //! default options, and its power fails while it starts and while it catches up. It must never vote
 //! twice in a term. Afterwards its mark must end, and every member must have every command.
-#![cfg(feature = "raft")]
 
-mod drivers;
 mod ways;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -22,30 +21,26 @@ use raft::eraftpb::{Message, MessageType};
 use seawall::groups::repair::Rules;
 use seawall::io::Disk;
 use seawall::io::sim::{FaultPlan, Rng, SimDisk};
-use seawall::raft::{Error, Node, NodeError, RaftLog, RaftOptions, StartProblem};
+use seawall::raft::{Error, NodeError, RaftLog, StartProblem};
 use seawall_archive::{Archiver, Store};
-use seawall_test_support::node::decode;
 use seawall_test_support::raft::{conf, shape};
+use seawall_test_support::search::sized;
 
-use self::drivers::{Commands, Driver, Input, Loop, Outcome, TIMEOUT, Tuning};
-use self::ways::{GROUP, Victim, Way, crash, crash_and_retry, lose, on, search, wal};
+use self::ways::{GROUP, Victim, Way, crash, crash_and_retry, lose, on, search};
+use crate::harness::{Commands, Input, Member, Outcome, TIMEOUT, Tuning, WayIn, open, options, through};
 
 const LEADER: u64 = 1;
 const VICTIM: u64 = 2;
 const LAGGING: u64 = 3;
 const ALL: [u64; 3] = [LEADER, VICTIM, LAGGING];
 
-struct Member<D> {
-    driver: D,
-    commands: Commands,
-}
-
-struct Cluster<D> {
+struct Episode {
+    way_in: WayIn,
     rng: Rng,
     /// The victim's disk is here only after its loss.
     disks: BTreeMap<u64, SimDisk>,
     logs: BTreeMap<u64, RaftLog>,
-    running: BTreeMap<u64, Member<D>>,
+    running: BTreeMap<u64, Member>,
     network: VecDeque<Message>,
     cut_off: Option<u64>,
     /// The members with which the victim creates its group, if that is missing.
@@ -62,13 +57,10 @@ struct Cluster<D> {
     heartbeats: Vec<Message>,
 }
 
-fn open(disk: Arc<dyn Disk>) -> seawall::raft::Result<RaftLog> {
-    RaftOptions::new().wal(wal()).open_on(disk)
-}
-
-impl<D: Driver> Cluster<D> {
-    fn new(rng: Rng) -> Self {
-        Cluster {
+impl Episode {
+    fn new(way_in: WayIn, rng: Rng) -> Self {
+        Episode {
+            way_in,
             rng,
             disks: BTreeMap::new(),
             logs: BTreeMap::new(),
@@ -85,7 +77,7 @@ impl<D: Driver> Cluster<D> {
     }
 
     fn first_start(&mut self, id: u64, disk: Arc<dyn Disk>) {
-        let log = RaftOptions::new().first_start(true).wal(wal()).open_on(disk).unwrap();
+        let log = options().first_start(true).open_on(disk).unwrap();
         log.create_group(GROUP, conf(&ALL)).unwrap();
         self.start_on(id, log).unwrap();
     }
@@ -106,8 +98,7 @@ impl<D: Driver> Cluster<D> {
             tuning.pre_vote = self.rng.below(2) == 0;
             tuning.max_message_size = 1 << (20 * self.rng.below(2));
         }
-        let commands = storage.snapshot_data()?.map(|snapshot| decode(&snapshot.data)).unwrap_or_default();
-        self.running.insert(id, Member { driver: D::start(id, &tuning, storage)?, commands });
+        self.running.insert(id, Member::start(self.way_in, id, tuning, storage)?);
         Ok(())
     }
 
@@ -133,10 +124,10 @@ impl<D: Driver> Cluster<D> {
     /// Gives a member one input, which it may refuse, and checks what it does.
     fn give(&mut self, id: u64, input: Input) {
         let member = self.running.get_mut(&id).unwrap();
-        drop(member.driver.give(input));
-        let mut sent = Vec::new();
-        let outcome = member.driver.run(&mut member.commands, &mut sent);
-        for (index, command) in &member.commands {
+        drop(member.give(input));
+        let outcome = member.run();
+        let sent = member.take_messages();
+        for (index, command) in &member.app.commands {
             let first = self.committed.entry(*index).or_insert_with(|| command.clone());
             assert_eq!(first, command, "member {id} has replaced the command at {index}");
         }
@@ -161,7 +152,7 @@ impl<D: Driver> Cluster<D> {
             _ => return,
         };
         if let Some(index) = self.lost {
-            let has_caught_up = self.running[&VICTIM].commands.contains_key(&index);
+            let has_caught_up = self.running[&VICTIM].app.commands.contains_key(&index);
             assert!(has_caught_up, "sent without the command at {index}: {message:?}");
         }
         if let Some(candidate) = candidate {
@@ -203,10 +194,10 @@ impl<D: Driver> Cluster<D> {
     fn commit(&mut self, command: &str) -> u64 {
         let reachable: Vec<u64> = ALL.into_iter().filter(|id| self.cut_off != Some(*id)).collect();
         for _ in 0..100 * TIMEOUT {
-            if let Some(&leader) = reachable.iter().find(|id| self.running[id].driver.is_leader()) {
+            if let Some(&leader) = reachable.iter().find(|id| self.running[id].is_leader()) {
                 self.give(leader, Input::Propose(command.into()));
                 self.deliver(1000);
-                let has_it = |id| self.running[id].commands.values().any(|it| it == command.as_bytes());
+                let has_it = |id| self.running[id].app.commands.values().any(|it| it == command.as_bytes());
                 if reachable.iter().all(has_it) {
                     return leader;
                 }
@@ -277,7 +268,7 @@ impl<D: Driver> Cluster<D> {
         let leader = self.commit("without a mark");
         assert!(!self.is_marked(), "the mark does not end");
         for (id, member) in &self.running {
-            assert!(self.committed.keys().eq(member.commands.keys()), "member {id} lacks a command");
+            assert!(self.committed.keys().eq(member.app.commands.keys()), "member {id} lacks a command");
         }
         self.cut_off = Some(if leader == VICTIM { LEADER } else { leader });
         self.commit("with the victim in the majority");
@@ -341,7 +332,7 @@ impl<D: Driver> Cluster<D> {
     }
 }
 
-impl<D: Driver> Victim for Cluster<D> {
+impl Victim for Episode {
     fn found(&mut self, disk: Arc<dyn Disk>) {
         self.start_new_peers();
         self.first_start(VICTIM, disk);
@@ -399,22 +390,22 @@ impl<D: Driver> Victim for Cluster<D> {
     }
 }
 
-fn run<D: Driver>(way: Way, rng: &mut Rng) {
-    let mut cluster = Cluster::<D>::new(Rng::new(rng.draw()));
-    let disk = lose(way, &mut cluster, rng);
-    cluster.disks.insert(VICTIM, disk.clone());
+fn run(way_in: WayIn, way: Way, rng: &mut Rng) {
+    let mut episode = Episode::new(way_in, Rng::new(rng.draw()));
+    let disk = lose(way, &mut episode, rng);
+    episode.disks.insert(VICTIM, disk.clone());
     if way == Way::RemovedThenJoined || (way != Way::RemovedThenFounded && rng.below(2) == 0) {
-        cluster.initial_members.clear();
+        episode.initial_members.clear();
     }
     match way {
         Way::EmptyDirectory => {
-            let refused = cluster.start_victim(&disk).unwrap_err();
+            let refused = episode.start_victim(&disk).unwrap_err();
             assert!(matches!(refused.downcast_ref(), Some(Error::NoLog { .. })), "{refused}");
             let missing = RaftLog::open(tempfile::tempdir().unwrap().path().join("missing"));
             assert!(matches!(missing, Err(Error::NoLog { .. })));
         }
         Way::OtherDirectory => {
-            let refused = cluster.start_victim(&disk).unwrap_err();
+            let refused = episode.start_victim(&disk).unwrap_err();
             let by_loop = matches!(
                 refused.downcast_ref(),
                 Some(Error::CannotStart { problem: StartProblem::OtherNode { .. }, .. })
@@ -422,17 +413,19 @@ fn run<D: Driver>(way: Way, rng: &mut Rng) {
             let by_node = matches!(refused.downcast_ref(), Some(NodeError::WrongDirectory { .. }));
             assert!(by_loop || by_node, "{refused}");
         }
-        Way::RemovedThenFounded | Way::RemovedThenJoined => cluster.check_new_group(),
-        _ => cluster.check_catching_up(way),
+        Way::RemovedThenFounded | Way::RemovedThenJoined => episode.check_new_group(),
+        _ => episode.check_catching_up(way),
     }
 }
 
 #[test]
-fn a_ready_loop_that_lost_data_does_not_vote_until_it_has_caught_up() {
-    search(run::<Loop>);
-}
-
-#[test]
-fn a_node_that_lost_data_does_not_vote_until_it_has_caught_up() {
-    search(run::<Node>);
+fn a_member_that_lost_data_does_not_vote_until_it_has_caught_up() {
+    let cases = Cell::new(0);
+    search(|way, rng| {
+        // At the quick size the drivers take turns, and the three seeds give each of them each way.
+        let turn = cases.replace(cases.get() + 1) % WayIn::DRIVERS.len();
+        let ways_in = sized(&WayIn::DRIVERS[turn..=turn], &WayIn::DRIVERS);
+        let seed = rng.draw();
+        through(ways_in.iter().copied(), |way_in| run(way_in, way, &mut Rng::new(seed)));
+    });
 }

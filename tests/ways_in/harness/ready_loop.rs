@@ -1,0 +1,110 @@
+//! A `ReadyLoop`, by `next` or by `run_all`.
+
+use std::error::Error;
+
+use raft::eraftpb::ConfState;
+use raft::{Config, RawNode, StateRole};
+use seawall::raft::{ChangeOutcome, GroupFailure, GroupHandler, GroupStorage, ReadyLoop, SafeStorage, Work};
+
+use super::{App, Driver, Input, Outcome, Pace, WayIn, lists, logger};
+
+pub struct Loop {
+    raw: RawNode<SafeStorage>,
+    ready_loop: ReadyLoop,
+    way_in: WayIn,
+}
+
+impl Loop {
+    pub fn start(way_in: WayIn, config: &Config, storage: GroupStorage) -> Outcome<Loop> {
+        let (raw, ready_loop) = ReadyLoop::start(config, storage, &logger())?;
+        Ok(Loop { raw, ready_loop, way_in })
+    }
+
+    fn handle(&mut self, app: &mut App, work: Work) -> Outcome {
+        match work {
+            Work::Send(messages) => app.outbox.extend(messages),
+            Work::Apply(entries) => {
+                for entry in entries.iter() {
+                    app.apply(entry)?;
+                    if let Some(ChangeOutcome::Applied(members)) = self.ready_loop.change_outcome(entry) {
+                        app.is_removed = !lists(&members, app.id);
+                    }
+                }
+            }
+            Work::Restore(snapshot) => app.restore(snapshot.get_metadata().index, &snapshot.data),
+            Work::Checkpoint(index) => self.ready_loop.checkpoint(&self.raw, index, app.state(), 0)?,
+            Work::Reads(_) | Work::Leader(_) => {}
+        }
+        Ok(())
+    }
+
+    fn run_all(&mut self, app: &mut App) -> Outcome {
+        // The call after the one that has written a snapshot's file installs it, or compacts.
+        loop {
+            match ReadyLoop::run_all(app, [&mut *self], 0).pop() {
+                Some(GroupFailure::Handler { error, .. }) => return Err(error),
+                Some(GroupFailure::Stopped { error, .. } | GroupFailure::Checkpoint { error, .. }) => {
+                    return Err(error.into());
+                }
+                None if self.ready_loop.is_idle(&self.raw) => return Ok(()),
+                None => {}
+            }
+        }
+    }
+}
+
+impl GroupHandler for App {
+    type Member = Loop;
+    type Error = Box<dyn Error>;
+
+    fn parts(member: &mut Loop) -> (&mut ReadyLoop, &mut RawNode<SafeStorage>) {
+        (&mut member.ready_loop, &mut member.raw)
+    }
+
+    fn handle(&mut self, member: &mut Loop, work: Work) -> Outcome {
+        member.handle(self, work)
+    }
+
+    fn snapshot(&mut self, _: &mut Loop) -> Option<Vec<u8>> {
+        Some(self.state())
+    }
+}
+
+impl Driver for Loop {
+    fn give(&mut self, input: Input) -> Outcome {
+        match input {
+            Input::Tick => _ = self.raw.tick(),
+            Input::Campaign => self.ready_loop.campaign(&mut self.raw)?,
+            Input::Propose(command) => self.ready_loop.propose(&mut self.raw, Vec::new(), command)?,
+            Input::Change(change) => self.raw.propose_conf_change(Vec::new(), change)?,
+            Input::Step(message) => self.ready_loop.step(&mut self.raw, *message)?,
+        }
+        Ok(())
+    }
+
+    fn run(&mut self, app: &mut App, pace: Pace) -> Outcome {
+        if self.way_in == WayIn::RunAll {
+            return self.run_all(app);
+        }
+        if pace == Pace::Little {
+            let Some(work) = self.ready_loop.try_next(&mut self.raw)? else { return Ok(()) };
+            return self.handle(app, work);
+        }
+        while let Some(work) = self.ready_loop.next(&mut self.raw)? {
+            self.handle(app, work)?;
+        }
+        Ok(())
+    }
+
+    fn checkpoint(&mut self, app: &App, keep: u64) -> Outcome {
+        Ok(self.ready_loop.checkpoint(&self.raw, app.applied, app.state(), keep)?)
+    }
+
+    fn is_leader(&self) -> bool {
+        self.raw.raft.state == StateRole::Leader
+    }
+
+    fn members(&self) -> ConfState {
+        self.raw.raft.prs().conf().to_conf_state()
+    }
+}

@@ -1,0 +1,9 @@
+//! The rules that hold for a Raft group however the application drives it. Each rule is one test,
+//! which runs through every [`WayIn`](harness::WayIn).
+#![cfg(feature = "raft")]
+
+mod harness;
+mod lost_data;
+mod members;
+mod search;
+mod snapshots;
