@@ -1,7 +1,9 @@
 //! A migration from another `raft::Storage` happens once, and a stale old store is never copied
 //! again.
 
+use std::assert_matches;
 use std::cell::Cell;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Entry, HardState};
@@ -10,7 +12,7 @@ use raft::{GetEntriesContext, Storage};
 use seawall::Options;
 use seawall::io::Disk as _;
 use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
-use seawall::raft::migration::{MigrationError, OldGroup, Record};
+use seawall::raft::migration::{MigrationError, OldGroup, Record, SnapshotProblem};
 use seawall::raft::{
     Error, Provided, RaftLog, RaftOptions, ReadyLoop, SnapshotProvider, SnapshotRequest, Work,
 };
@@ -18,7 +20,7 @@ use seawall_test_support::raft::{conf, entry, hard, snapshot};
 
 /// A whole group, a compacted one, and one that waits for its first snapshot.
 struct Old {
-    stores: [MemStorage; 3],
+    stores: [WithSnapshot; 3],
     applied: [u64; 3],
 }
 
@@ -35,10 +37,12 @@ impl Old {
         stores[1].wl().append(&[entry(41, 2), entry(42, 3)]).unwrap();
         stores[1].wl().set_hardstate(hard(3, 2, 41));
         stores[2].wl().set_hardstate(hard(2, 0, 0));
+        let stores =
+            stores.map(|entries| WithSnapshot { entries, ..WithSnapshot::of(snapshot(40, 2, &[1, 2])) });
         Old { stores, applied: [220, 40, 0] }
     }
 
-    fn groups(&self) -> Vec<OldGroup<'_, MemStorage>> {
+    fn groups(&self) -> Vec<OldGroup<'_, WithSnapshot>> {
         let group = |(id, (storage, applied))| OldGroup { id, storage, applied };
         (7..).zip(self.stores.iter().zip(self.applied)).map(group).collect()
     }
@@ -223,7 +227,7 @@ fn a_failed_copy_is_not_recorded() {
     );
     // After a compaction, `MemStorage` no longer knows the term of the applied entry.
     old.stores[0].wl().compact(221).unwrap();
-    assert!(matches!(old.migrate(&new, &old_dir), Err(MigrationError::UnknownTerm { group: 7, .. })));
+    assert!(matches!(old.migrate(&new, &old_dir), Err(MigrationError::NoSnapshot { group: 7, .. })));
     assert!(old_dir.list().unwrap().is_empty());
 }
 
@@ -253,7 +257,8 @@ fn the_records_format_is_stable_and_an_unusable_record_stops_the_migration() {
     assert!(refusal("seawall migration 2\n").contains("newer release"));
 }
 
-/// A store that is the only home of its state machine's snapshot.
+/// A store that is the only home of its state machine's snapshot, which it serves only to the voters
+/// that the snapshot lists.
 struct WithSnapshot {
     entries: MemStorage,
     snapshot: Option<raft::eraftpb::Snapshot>,
@@ -262,15 +267,31 @@ struct WithSnapshot {
     failures: Cell<u32>,
 }
 
+impl Deref for WithSnapshot {
+    type Target = MemStorage;
+
+    fn deref(&self) -> &MemStorage {
+        &self.entries
+    }
+}
+
 impl WithSnapshot {
+    fn of(snapshot: raft::eraftpb::Snapshot) -> WithSnapshot {
+        WithSnapshot {
+            entries: MemStorage::new(),
+            snapshot: Some(snapshot),
+            is_implemented: true,
+            failures: Cell::new(0),
+        }
+    }
+
     /// Entries 81 to 100, and a snapshot at `index`.
     fn at(index: u64) -> WithSnapshot {
         let entries = MemStorage::new();
         entries.wl().apply_snapshot(snapshot(80, 2, &[1])).unwrap();
         entries.wl().append(&(81..=100).map(|index| entry(index, 2)).collect::<Vec<_>>()).unwrap();
         entries.wl().set_hardstate(hard(2, 1, 85));
-        let snapshot = Some(snapshot(index, 2, &[1]));
-        WithSnapshot { entries, snapshot, is_implemented: true, failures: Cell::new(0) }
+        WithSnapshot { entries, ..WithSnapshot::of(snapshot(index, 2, &[1])) }
     }
 
     /// Entries 91 to `last` of term 3, and a snapshot at 90, whose term only the snapshot has.
@@ -342,13 +363,17 @@ impl Storage for WithSnapshot {
         self.entries.last_index()
     }
 
-    fn snapshot(&self, _: u64, _: u64) -> raft::Result<raft::eraftpb::Snapshot> {
+    fn snapshot(&self, _: u64, to: u64) -> raft::Result<raft::eraftpb::Snapshot> {
         assert!(self.is_implemented, "not implemented");
         if self.failures.get() > 0 {
             self.failures.set(self.failures.get() - 1);
             return Err(raft::StorageError::SnapshotTemporarilyUnavailable.into());
         }
-        self.snapshot.clone().ok_or_else(|| std::io::Error::other("unreadable").into())
+        let snapshot = self.snapshot.clone().ok_or_else(|| std::io::Error::other("unreadable"))?;
+        if !snapshot.get_metadata().get_conf_state().voters.contains(&to) {
+            return Err(raft::StorageError::SnapshotTemporarilyUnavailable.into());
+        }
+        Ok(snapshot)
     }
 }
 
@@ -371,68 +396,36 @@ fn the_snapshot_is_carried_over() {
 }
 
 #[test]
-fn a_snapshot_that_the_entries_do_not_continue_from_is_left_behind() {
-    for index in [79, 101] {
-        let log = WithSnapshot::at(index).migrate(&SimDisk::new(), 100).unwrap();
-        assert_eq!(log.group(7).unwrap().recovered().snapshot, None);
+fn each_voter_asks_for_the_snapshot() {
+    let old = WithSnapshot::at(80);
+    old.wl().set_conf_state(conf(&[4, 1]));
+    let log = old.migrate(&SimDisk::new(), 100).unwrap();
+    assert_eq!(log.group(7).unwrap().recovered().snapshot, Some((80, 2)));
+}
+
+#[test]
+fn a_compacted_log_is_not_migrated_without_its_snapshot() {
+    fn refusal(storage: &impl Storage) -> SnapshotProblem {
+        let (new, old_dir) = (SimDisk::new(), SimDisk::new());
+        let groups = [OldGroup { id: 7, storage, applied: 80 }];
+        let refused = options().migrate_on(Arc::new(new.clone()), &old_dir, &groups).unwrap_err();
+        assert!(old_dir.list().unwrap().is_empty());
+        assert_matches!(options().open_on(Arc::new(new.clone())), Err(Error::MigrationUnfinished { .. }));
+
+        let groups = [OldGroup { id: 7, storage: &WithSnapshot::at(80), applied: 80 }];
+        let log = options().migrate_on(Arc::new(new), &old_dir, &groups).unwrap();
+        assert_eq!(log.group(7).unwrap().recovered().snapshot, Some((80, 2)));
+        let MigrationError::NoSnapshot { group: 7, problem } = refused else { panic!("{refused}") };
+        problem
     }
+    assert_matches!(refusal(&WithSnapshot::at(79)), SnapshotProblem::NotInLog { index: 79, term: 2 });
+    assert_matches!(refusal(&WithSnapshot::at(101)), SnapshotProblem::NotInLog { index: 101, term: 2 });
+    let unreadable = WithSnapshot { snapshot: None, ..WithSnapshot::at(80) };
+    assert_matches!(refusal(&unreadable), SnapshotProblem::Failed(_));
+    let unimplemented = WithSnapshot { is_implemented: false, ..WithSnapshot::at(80) };
+    assert_matches!(refusal(&unimplemented), SnapshotProblem::Panicked);
     // `MemStorage` makes up a snapshot without data.
-    let log = Old::new().migrate(&SimDisk::new(), &SimDisk::new()).unwrap();
-    assert_eq!(log.group(8).unwrap().recovered().snapshot, None);
-}
-
-/// Release 4c428eef never asked for it.
-#[test]
-fn a_store_that_cannot_make_a_snapshot_is_migrated() {
-    for is_implemented in [true, false] {
-        let old = WithSnapshot { snapshot: None, is_implemented, ..WithSnapshot::at(80) };
-        let new = old.migrate(&SimDisk::new(), 80).unwrap().group(7).unwrap();
-        assert_eq!((contents(&new), new.recovered().snapshot), (contents(&old), None));
-    }
-}
-
-#[test]
-fn a_later_call_copies_a_snapshot_that_could_not_be_read() {
-    let readable = WithSnapshot::at(80);
-    let unreadable = WithSnapshot { snapshot: None, ..WithSnapshot::at(80) };
-    for has_run in [false, true] {
-        let new = SimDisk::new();
-        let old_dir = SimDisk::new();
-        let migrate = |storage| {
-            let groups = [OldGroup { id: 7, storage, applied: 80 }];
-            options().migrate_on(Arc::new(new.clone()), &old_dir, &groups).unwrap()
-        };
-        let log = migrate(&unreadable);
-        if has_run {
-            append(&log, 101);
-        }
-        drop(log);
-        // Once the node has run, the old store may make its snapshot from a newer state machine.
-
-        let copied = migrate(&readable).group(7).unwrap().recovered().snapshot;
-        assert_eq!(copied, if has_run { None } else { Some((80, 2)) });
-    }
-}
-
-#[test]
-fn a_later_call_copies_no_snapshot_once_the_node_has_applied_more() {
-    let new = SimDisk::new();
-    let old_dir = SimDisk::new();
-    let migrate = |storage, applied| {
-        options()
-            .migrate_on(Arc::new(new.clone()), &old_dir, &[OldGroup { id: 7, storage, applied }])
-            .unwrap()
-    };
-    let unreadable = WithSnapshot { snapshot: None, ..WithSnapshot::at(80) };
-    let log = migrate(&unreadable, 80);
-    let group = log.group(7).unwrap();
-    let mut batch = log.batch();
-    batch.set_hard_state(7, &HardState { commit: 90, ..group.hard_state() }).unwrap();
-    batch.set_applied(7, 90, group.term(90).unwrap()).unwrap();
-    log.commit(batch).unwrap();
-    drop((group, log));
-    let readable = WithSnapshot::at(80);
-    assert_eq!(migrate(&readable, 90).group(7).unwrap().recovered().snapshot, None);
+    assert_matches!(refusal(&WithSnapshot::at(80).entries), SnapshotProblem::Empty);
 }
 
 #[test]
@@ -500,7 +493,8 @@ fn no_log_is_created_beside_the_files_of_raft_engine_by_accident() {
 /// `MemStorage` forgets the term before its first entry when it compacts.
 #[test]
 fn a_compacted_mem_storage_is_migrated() {
-    let store = MemStorage::new_with_conf_state(conf(&[1]));
+    let store = WithSnapshot::of(snapshot(15, 1, &[1]));
+    store.wl().set_conf_state(conf(&[1]));
     store.wl().append(&(1..=20).map(|index| entry(index, 1)).collect::<Vec<_>>()).unwrap();
     store.wl().set_hardstate(hard(1, 1, 20));
     store.wl().compact(10).unwrap();
@@ -530,7 +524,7 @@ fn a_store_with_neither_a_snapshot_nor_its_compacted_term_is_refused_until_it_an
         let (new, old_dir) = (SimDisk::new(), SimDisk::new());
         for _ in 0..failures {
             let refused = old.migrate_forgetful(&new, &old_dir).unwrap_err();
-            assert!(matches!(refused, MigrationError::UnknownTerm { group: 7, index: 90 }), "{refused}");
+            assert!(matches!(refused, MigrationError::NoSnapshot { group: 7, .. }), "{refused}");
             assert!(old_dir.list().unwrap().is_empty());
             let opened = options().open_on(Arc::new(new.clone()));
             assert!(matches!(opened, Err(Error::MigrationUnfinished { .. })));
@@ -545,7 +539,7 @@ fn a_snapshot_that_does_not_reach_the_first_entry_is_no_answer() {
     for early in [raft::eraftpb::Snapshot::default(), snapshot(89, 2, &[1])] {
         let old = WithSnapshot { snapshot: Some(early), ..WithSnapshot::forgetful(100, 0) };
         let refused = old.migrate(&SimDisk::new(), 95).unwrap_err();
-        assert!(matches!(refused, MigrationError::UnknownTerm { group: 7, index: 90 }), "{refused}");
+        assert!(matches!(refused, MigrationError::NoSnapshot { group: 7, .. }), "{refused}");
     }
 }
 

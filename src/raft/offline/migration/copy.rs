@@ -6,12 +6,11 @@ use std::sync::Arc;
 use ::raft::eraftpb::{Entry, Snapshot};
 use ::raft::{GetEntriesContext, Storage, StorageError};
 
-use super::{MigrationError, Progress, Result};
+use super::{MigrationError, Progress, Result, SnapshotProblem};
 use crate::Flush;
 use crate::groups::Position;
 use crate::raft::store::snapshot::Meta;
 use crate::raft::{Error, GroupStorage, RaftLog, SnapshotPolicy};
-use crate::util::trace::event;
 
 /// The maximum bytes of entries that are read at once.
 const CHUNK: u64 = 1 << 20;
@@ -90,33 +89,52 @@ impl<S: Storage> OldGroup<'_, S> {
             Err(::raft::Error::Store(StorageError::Compacted | StorageError::Unavailable)) => {}
             term => return Ok(Position { index, term: self.read(|_| term)? }),
         }
-        let unknown = MigrationError::UnknownTerm { group: self.id, index };
         if keeps_snapshots(log) {
-            let Some(snapshot) = self.snapshot() else { return Err(unknown) };
+            let snapshot = self.snapshot(|at| at.index >= index && at.term != 0)?;
             let metadata = snapshot.get_metadata();
-            if metadata.index < index || metadata.term == 0 {
-                return Err(unknown);
-            }
             if metadata.index == index {
                 return Ok(Position { index, term: metadata.term });
             }
         }
         if self.applied < first {
-            return Err(unknown);
+            return Err(MigrationError::UnknownTerm { group: self.id, index });
         }
         Ok(Position { index: first, term: self.read(|old| old.term(first))? })
     }
 
-    /// The snapshot that the old store would send to a lagging member. A store that never had to
-    /// send one may fail or panic when it is asked.
-    fn snapshot(&self) -> Option<Snapshot> {
-        let error = match catch_unwind(AssertUnwindSafe(|| self.storage.snapshot(0, 0))) {
-            Ok(Ok(snapshot)) => return Some(snapshot),
-            Ok(Err(e)) => e.to_string(),
-            Err(_) => "`Storage::snapshot` has panicked".to_owned(),
+    /// The snapshot that the old store would send to a lagging voter, at a position that `fits`.
+    fn snapshot(&self, fits: impl Fn(Position) -> bool) -> Result<Snapshot> {
+        let members = self.read(S::initial_state)?.conf_state;
+        let mut problem = SnapshotProblem::NoVoter;
+        // A store may serve only the members that its snapshot lists, who may have changed since.
+        for &voter in members.voters.iter().chain(&members.voters_outgoing) {
+            match self.snapshot_for(voter, &fits) {
+                Ok(snapshot) => return Ok(snapshot),
+                Err(found) => problem = found,
+            }
+            if matches!(problem, SnapshotProblem::Panicked) {
+                break;
+            }
+        }
+        Err(MigrationError::NoSnapshot { group: self.id, problem })
+    }
+
+    fn snapshot_for(&self, voter: u64, fits: impl Fn(Position) -> bool) -> Result<Snapshot, SnapshotProblem> {
+        // A store that never had to send a snapshot may not implement the call.
+        let snapshot = match catch_unwind(AssertUnwindSafe(|| self.storage.snapshot(0, voter))) {
+            Ok(Ok(snapshot)) => snapshot,
+            Ok(Err(e)) => return Err(SnapshotProblem::Failed(Arc::new(e))),
+            Err(_) => return Err(SnapshotProblem::Panicked),
         };
-        event!(warn, target: "seawall::raft", group = self.id, error = error.as_str(), "no snapshot was migrated");
-        None
+        let metadata = snapshot.get_metadata();
+        // `MemStorage` makes up a snapshot without data, whatever the state machine holds.
+        if snapshot.data.is_empty() || metadata.get_conf_state().voters.is_empty() {
+            return Err(SnapshotProblem::Empty);
+        }
+        if !fits(Position { index: metadata.index, term: metadata.term }) {
+            return Err(SnapshotProblem::NotInLog { index: metadata.index, term: metadata.term });
+        }
+        Ok(snapshot)
     }
 
     /// Copies a snapshot that the copied entries continue from. The applied index stays the
@@ -128,23 +146,15 @@ impl<S: Storage> OldGroup<'_, S> {
         if new.recovered().first_index == 1 || !keeps_snapshots(log) {
             return Ok(());
         }
-        let Some(snapshot) = self.snapshot() else { return Ok(()) };
+        let snapshot =
+            self.snapshot(|at| new.applied_position(at.index).is_ok_and(|found| found == Some(at)))?;
         let metadata = snapshot.get_metadata();
         let at = Position { index: metadata.index, term: metadata.term };
         let conf = metadata.get_conf_state();
-        let recovered = new.recovered();
-        // `MemStorage` makes up a snapshot without data, whatever the state machine holds.
-        if snapshot.data.is_empty() || conf.voters.is_empty() {
-            return Ok(());
-        }
-        if new.applied_position(at.index).ok().flatten() != Some(at) {
-            // No member could continue from it with these entries.
-            return Ok(());
-        }
         // If this fails, the next attempt removes the group, and the next open the file.
         let file = new.shared().snapshots().write(&Meta { group, at, conf }, &snapshot.data)?;
         let mut batch = log.batch();
-        batch.set_commit(group, recovered.commit.max(at.index))?;
+        batch.set_commit(group, new.recovered().commit.max(at.index))?;
         batch.refer_to_file(group, file)?;
         log.commit(batch)?;
         Ok(())

@@ -53,8 +53,22 @@ pub enum MigrationError {
         source: Arc<::raft::Error>,
     },
 
-    /// The old store has neither the term of its last compacted entry nor a snapshot that covers
-    /// that entry. The migration was not recorded, so the old store is still the current one.
+    /// The old log is compacted, and its store has returned no snapshot that the entries continue
+    /// from. The migration was not recorded, so the old store is still the current one.
+    #[error(
+        "group {group}: the old log does not begin at entry 1, so the new one needs a snapshot, but {problem}. Migrate \
+         again once `Storage::snapshot` returns the state machine's data. A state machine with its own database needs \
+         no snapshot, if you set `RaftOptions::snapshots_on_demand`"
+    )]
+    NoSnapshot {
+        /// The group.
+        group: u64,
+        /// What was wrong with the old store's last answer.
+        problem: SnapshotProblem,
+    },
+
+    /// The old store has neither the term of its last compacted entry nor a snapshot at that entry.
+    /// The migration was not recorded, so the old store is still the current one.
     #[error(
         "group {group}: the old store has neither the term of entry {index}, which precedes its first, nor a snapshot \
          at that entry. Migrate again once `Storage::term` or `Storage::snapshot` returns it. A state machine with its \
@@ -77,6 +91,32 @@ pub enum MigrationError {
         group: u64,
         /// The first index of the chunk that differs.
         index: u64,
+    },
+}
+
+/// Why a migration has no snapshot: see [`MigrationError::NoSnapshot`].
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SnapshotProblem {
+    /// The old store has no voter on whose behalf it could be asked.
+    #[error("`Storage::initial_state` lists no voter")]
+    NoVoter,
+    /// The old store has returned this error.
+    #[error("`Storage::snapshot` has failed: {0}")]
+    Failed(Arc<::raft::Error>),
+    /// The old store has panicked.
+    #[error("`Storage::snapshot` has panicked")]
+    Panicked,
+    /// The snapshot lacks its data or its voters, as one of `MemStorage` does.
+    #[error("the old store's snapshot has no data or no voters")]
+    Empty,
+    /// The entries do not continue from the snapshot.
+    #[error("the old store's snapshot is at index {index} of term {term}, which that log does not have")]
+    NotInLog {
+        /// The snapshot's index.
+        index: u64,
+        /// Its term.
+        term: u64,
     },
 }
 

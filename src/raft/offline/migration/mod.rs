@@ -23,11 +23,11 @@ use crate::io::{Disk, open_directory, sync_names};
 use crate::raft::store::in_progress_file;
 use crate::raft::{Error, RaftLog, RaftOptions};
 pub use copy::OldGroup;
-pub use error::MigrationError;
+pub use error::{MigrationError, SnapshotProblem};
 #[doc(hidden)]
 pub use migrated_file::{Progress, Record};
 
-type Result<T> = std::result::Result<T, MigrationError>;
+type Result<T, E = MigrationError> = std::result::Result<T, E>;
 
 impl RaftOptions {
     /// Opens the log in `dir` for a node that used to keep `groups` in another store. Call it at
@@ -39,11 +39,9 @@ impl RaftOptions {
     /// the file and never copy again, because the old store is stale by then. They check that
     /// `groups` are unchanged; pass none once the old store is deleted, and keep the file.
     ///
-    /// The snapshot is what `Storage::snapshot` returns. It is copied only for a log that does not
-    /// begin at entry 1, and only if it has data and members, and the log has its index and term.
-    /// If that call fails or panics, the group is migrated without a snapshot, and later calls ask
-    /// again until the group has run. With
-    /// [`RaftOptions::snapshots_on_demand`], no snapshot is copied.
+    /// A log that does not begin at entry 1 needs a snapshot, for which `Storage::snapshot` is
+    /// asked on behalf of each voter in turn. It must have data and members, and the log must have
+    /// its index and term. With [`RaftOptions::snapshots_on_demand`], no snapshot is copied.
     ///
     /// If `dir` already holds groups but there is no record, the call checks that the old store is
     /// not ahead of them and writes the record. The old store is not modified. Without `groups`,
@@ -52,8 +50,8 @@ impl RaftOptions {
     /// # Errors
     /// [`MigrationError::AlreadyMigrated`] if `dir` does not hold the log that received the copy,
     /// typically because its volume is not mounted; [`MigrationError::SourceChanged`] if the old
-    /// store was used again; [`MigrationError::UnknownTerm`] if it can return neither a snapshot
-    /// nor the term of its last compacted entry; the other variants if the copy fails.
+    /// store was used again; [`MigrationError::NoSnapshot`] if it does not return a snapshot that
+    /// is needed; the other variants if the copy fails.
     pub fn migrate<S: Storage>(
         self,
         dir: impl AsRef<Path>,
@@ -105,7 +103,6 @@ impl RaftOptions {
                 // The process that wrote the migration record may have been killed before it synced
                 // the old store's directory.
                 sync_names(old)?;
-                copy_missing_snapshots(&log, groups, &progress)?;
                 log
             }
             None => {
@@ -163,30 +160,6 @@ fn receive<S: Storage>(
     log.sync()?;
     // The snapshots come last, because a store that panics there may poison its own lock.
     groups.iter().try_for_each(|group| group.copy_snapshot_to(log))
-}
-
-/// Copies the snapshots that the old store failed to make for an earlier call.
-///
-/// A group that has run since is left alone. The old store may make its snapshot from the state
-/// machine, which is then ahead of the index that the old store gives it.
-fn copy_missing_snapshots<S: Storage>(
-    log: &RaftLog,
-    groups: &[OldGroup<'_, S>],
-    progress: &BTreeMap<u64, Progress>,
-) -> Result<()> {
-    for group in groups {
-        let (Some(new), Some(old)) = (log.group(group.id), progress.get(&group.id)) else { continue };
-        let new = new.recovered();
-        let has_run = (new.term, new.vote) != (old.term, old.vote)
-            || new.last_index > old.last.max(new.first_index - 1)
-            || new.applied != group.applied
-            // The first call has stored the members at the applied index of that time.
-            || new.conf_state_index != group.applied;
-        if new.snapshot.is_none() && new.durably_applied.is_none() && !has_run {
-            group.copy_snapshot_to(log)?;
-        }
-    }
-    Ok(())
 }
 
 fn check_not_ahead(old: &BTreeMap<u64, Progress>, copy: impl Fn(u64) -> Option<Progress>) -> Result<()> {
