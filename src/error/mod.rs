@@ -274,6 +274,12 @@ pub enum Error {
          your own data in keys (`WriteBatch::put`), a group or another log, and free space with `purge`"
     )]
     OwnedByGroups,
+    /// [`Wal::backup`](crate::Wal::backup) was called on the `Wal` underneath a `RaftLog`.
+    #[error(
+        "this log has Raft groups, whose snapshots are separate files, so nothing was copied: call `backup` on the \
+         `RaftLog`, not on its `Wal`"
+    )]
+    LeavesOutSnapshots,
     /// A batch exceeds the log's size limit.
     #[error(
         "a batch of {size} bytes exceeds the limit of {max}, and nothing was submitted. A plain log takes 1 GiB. \
@@ -485,6 +491,7 @@ impl Error {
             Error::RecordTooLarge { .. }
             | Error::BatchTooLarge { .. }
             | Error::InvalidOptions { .. }
+            | Error::LeavesOutSnapshots
             | Error::OwnedByGroups => io::ErrorKind::InvalidInput,
             Error::Released { .. } | Error::NotFound { .. } => io::ErrorKind::NotFound,
             // Not `NotFound`, which an application may take for "there is no log yet".

@@ -199,14 +199,18 @@ impl Wal {
     /// # Errors
     /// [`Error::Io`], with `AlreadyExists` when the directory is not empty, or with the error of
     /// `copy_state`; [`Error::Corruption`] when a record of this log fails its checksum;
-    /// [`Error::Poisoned`], [`Error::Closed`]. The partial copy is removed on error. The leftovers
-    /// of an interrupted backup are removed by the next backup.
+    /// [`Error::Poisoned`], [`Error::Closed`]; [`Error::LeavesOutSnapshots`] on the `Wal` of a
+    /// `RaftLog`. The partial copy is removed on error. The leftovers of an interrupted backup are
+    /// removed by the next backup.
     pub fn backup(
         &self,
         dir: impl AsRef<Path>,
         copy_state: impl FnOnce(&Path) -> std::io::Result<()>,
     ) -> Result<BackupReport> {
         self.log().pipeline.check_usable()?;
+        if self.log().pipeline.has_snapshot_files() {
+            return Err(Error::LeavesOutSnapshots);
+        }
         let disk = make_directory(dir.as_ref())?;
         let all_records = self.log().holds.hold(Lsn::ZERO, || Ok::<_, Error>(()))?;
         let before = self.log().segments.superblock();

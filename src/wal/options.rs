@@ -69,6 +69,8 @@ pub struct Options {
     pub(crate) threads: bool,
     /// Whether to upgrade a log of an older format version.
     pub(crate) newest_format: bool,
+    /// Whether the layer above keeps snapshot files, without which a backup would be incomplete.
+    pub(crate) has_snapshot_files: bool,
     standby: Option<PathBuf>,
     /// Whether to detach the standby when opening, even if it holds segments.
     pub(crate) detach_standby: bool,
@@ -156,6 +158,7 @@ impl Options {
             slow_sync: Duration::from_millis(500),
             threads: true,
             newest_format: false,
+            has_snapshot_files: false,
             standby: None,
             detach_standby: false,
             failover_after: Duration::from_millis(100),

@@ -202,3 +202,14 @@ fn declare_restored_includes_joining_members() {
     let waits = |id| log.group(id).unwrap().recovered().forgotten.is_some();
     assert_eq!([1, 2, 3].map(waits), [false, true, true]);
 }
+
+#[test]
+fn the_wal_of_a_raft_log_refuses_a_backup_without_the_snapshots() {
+    let node = seasoned();
+    let above = tempfile::tempdir().unwrap();
+    let target = above.path().join("backup");
+    let refused = node.log().wal().backup(&target, |_| Ok(())).unwrap_err();
+    assert!(matches!(refused, seawall::Error::LeavesOutSnapshots), "{refused}");
+    assert!(!target.exists());
+    node.log().backup(&target).unwrap();
+}

@@ -463,7 +463,8 @@ impl RaftLog {
 /// # Monitoring
 impl RaftLog {
     /// The underlying WAL, for its health and statistics. It refuses appends, releases and
-    /// checkpoints with [`OwnedByGroups`](crate::Error::OwnedByGroups).
+    /// checkpoints with [`OwnedByGroups`](crate::Error::OwnedByGroups). It also refuses a backup,
+    /// which would lack the snapshots: call [`RaftLog::backup`].
     #[must_use]
     pub fn wal(&self) -> &Wal {
         self.shared.wal()

@@ -187,7 +187,8 @@ impl RaftOptions {
 
     /// The options of the underlying log, with the node id as its owner.
     pub(crate) fn below(&self) -> Result<Options> {
-        let below = self.groups.below().clone();
+        let mut below = self.groups.below().clone();
+        below.has_snapshot_files = true;
         let below = match self.first_start {
             Some(yes) => below.create_if_missing(yes),
             None => below.create_by_default(false),

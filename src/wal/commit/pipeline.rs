@@ -143,6 +143,10 @@ impl Pipeline {
         u64::from(self.options.max_promised_record)
     }
 
+    pub(crate) fn has_snapshot_files(&self) -> bool {
+        self.options.has_snapshot_files
+    }
+
     /// The maximum size of a batch in the log.
     pub(crate) fn max_batch_size(&self) -> u64 {
         self.options.max_batch
