@@ -190,7 +190,10 @@ impl Node {
         self.member.core.skip_ticks(&self.member.raw);
         let raft = self.member.raft();
         let may_campaign = !self.member.is_leader() && self.check_may_campaign().is_ok();
-        if may_campaign && raft.election_elapsed + 1 >= raft.randomized_election_timeout() {
+        // Only a voter's timer starts again. `elect` would hide all later ticks of a removed member
+        // from the core, which repeats the request for a confirmation by them.
+        let is_due = raft.promotable() && raft.election_elapsed + 1 >= raft.randomized_election_timeout();
+        if may_campaign && is_due {
             let outcome = self.member.core.elect(&mut self.member.raw, ::raft::RawNode::tick);
             self.finish_call(outcome)?;
         } else if may_campaign || self.member.is_leader() {

@@ -31,9 +31,10 @@ pub struct Output {
     /// Whether the node has applied its own removal, and the other members no longer need it. It
     /// can be dropped together with its group
     /// ([`RaftLog::remove_group`](crate::raft::RaftLog::remove_group)). This flag is set once;
-    /// [`NodeStatus::membership`](super::NodeStatus::membership) keeps showing the state. A voter
-    /// that was offline during its removal finds out when it requests votes, provided that the
-    /// leader still has the entries it lacks. A learner may never find out.
+    /// [`NodeStatus::membership`](super::NodeStatus::membership) keeps showing the state. After a
+    /// restart it is set again, once a leader has answered the node. A voter that was offline
+    /// during its removal finds out when it requests votes, provided that the leader still has the
+    /// entries it lacks. A learner may never find out.
     pub removed: bool,
     /// A member needs a snapshot at or above this index, and the group has no readable one: save
     /// one with [`Node::snapshot_writer`](super::Node::snapshot_writer). This happens after a

@@ -5,7 +5,7 @@
 //! the members between them cannot be computed again. So while more than one change follows the
 //! last checkpoint, the group has a [reserved key](crate::raft::store::keys::MEMBER_HISTORY) with
 //! all configurations since that checkpoint. It is written in the batch of the newest one. A member
-//! whose [`removal`] is not confirmed has that key too, so that a restart does not forget it.
+//! whose [`removal`] may have to be reported after a restart has that key too.
 //!
 //! ```text
 //! version u8 = 1 | for each configuration, oldest first: index varint, length varint, ConfState
@@ -27,6 +27,7 @@ use crate::groups::{ContentProblem, Position};
 use crate::raft::store::codec::conf_state::{decode_conf, encode_conf};
 use crate::raft::store::keys::MEMBER_HISTORY;
 use crate::raft::store::raft_rules::{ChangeError, apply_change};
+use crate::raft::store::storage::Face;
 use crate::raft::{Error, GroupStorage, Result, SafeStorage, WriteBatch};
 
 const VERSION: u8 = 1;
@@ -216,11 +217,15 @@ impl Members {
         batch: &mut WriteBatch,
         storage: &GroupStorage,
         checkpoint: u64,
+        face: Face,
     ) -> Result<()> {
         let Some((index, members)) = self.configurations.unstored() else { return Ok(()) };
         let group = storage.id();
         batch.set_conf_state(group, index, members)?;
-        if self.previous_change > checkpoint || self.removal.unconfirmed().is_some() {
+        // A `Node` reports a removal apart from its entry, so a replay would not repeat the report.
+        // A host, whose groups have no member id, keeps a record of its own.
+        let reports_again = self.removal.is_confirmed() && face == Face::Node && storage.has_member_id()?;
+        if self.previous_change > checkpoint || self.removal.unconfirmed().is_some() || reports_again {
             // A refusal would stop the group at this change for good.
             batch.allow_exceeding_key_limit();
             batch.put(group, MEMBER_HISTORY, &self.encode())

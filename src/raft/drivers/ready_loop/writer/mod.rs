@@ -570,7 +570,7 @@ impl ReadyWriter {
                 batch.allow_reserve();
             }
             writer.lost.stage(writer.storage.id(), batch)?;
-            writer.members.stage(batch, &writer.storage, checkpoint)
+            writer.members.stage(batch, &writer.storage, checkpoint, writer.face)
         })?;
         let Submission::Accepted(ticket) = submission else { return Ok(Bookkeeping::Postponed) };
         if self.has_unstored_state() {
