@@ -1,4 +1,7 @@
 //! The check that a batch keeps the keys of a log within [`MAX_TOTAL_KEY_BYTES`].
+//!
+//! The tombstones of groups do not count. They are never deleted, so they would leave the
+//! application less and less of the limit.
 
 use std::collections::HashMap;
 
@@ -17,18 +20,22 @@ const LIMIT: u64 = if cfg!(test) { 64 << 10 } else { MAX_TOTAL_KEY_BYTES };
 /// Fails if the batch would take the log's keys above the limit. The caller holds the commit lock,
 /// so no key changes meanwhile.
 pub(in crate::groups) fn admit(staged: &Staged, groups: &GroupTable) -> Result<()> {
-    let before = groups.key_bytes();
+    if groups.key_bytes() + staged.put_bytes() <= LIMIT {
+        return Ok(());
+    }
+    let before = groups.key_bytes() - groups.log_keys().contents.read().keys.size_of_tombstones();
     if before + staged.put_bytes() <= LIMIT {
         return Ok(());
     }
     // Near the limit, count what the batch overwrites and deletes too.
-    let mut size = before;
+    let mut size = groups.key_bytes();
     for in_batch in staged.groups() {
         let keys = &in_batch.draft.group.contents.read().keys;
         size = size - keys.size() + size_after(keys, staged.changes_of(in_batch));
     }
     let keys = &groups.log_keys().contents.read().keys;
     size = size - keys.size() + size_after(keys, staged.log_key_changes(Lsn::ZERO));
+    size = size.saturating_sub(keys.size_of_tombstones());
     // A log can open above the limit, for example after a repair. It must still be able to shrink.
     if size > LIMIT && size > before {
         return Err(Error::KeyLimit { limit: KeyLimit::Total, size });
@@ -59,7 +66,7 @@ mod tests {
 
     use super::*;
     use crate::Options;
-    use crate::groups::{GroupLog, GroupOptions, KeyScope, WriteBatch};
+    use crate::groups::{GroupLog, GroupOptions, GroupTombstone, KeyScope, WriteBatch};
     use crate::io::sim::SimDisk;
 
     fn open(disk: &SimDisk) -> GroupLog {
@@ -78,6 +85,34 @@ mod tests {
         batch.put(scope, &[key], &value)?;
         also(&mut batch)?;
         log.commit(batch).map(drop)
+    }
+
+    #[test]
+    fn tombstones_leave_the_whole_limit_to_the_application() {
+        // A few are packed, and many are in a tree.
+        for count in [2, LIMIT / 100] {
+            let disk = SimDisk::new();
+            let log = open(&disk);
+            for term in [1, 300] {
+                let mut batch = log.batch();
+                for group in 0..count {
+                    batch.put_tombstone(group, GroupTombstone { term, ..GroupTombstone::default() }).unwrap();
+                }
+                log.commit(batch).unwrap();
+            }
+            let mut batch = log.batch();
+            batch.delete(KeyScope::Log, &GroupTombstone::key(0)).unwrap();
+            log.commit(batch).unwrap();
+            log.create_group(count, None).unwrap();
+            put_half(&log, KeyScope::Group(count), 0, |_| Ok(())).unwrap();
+            drop(log);
+
+            let log = open(&disk);
+            put_half(&log, KeyScope::Log, 0, |_| Ok(())).unwrap();
+            let refused = put_half(&log, KeyScope::Log, 0, |batch| batch.put(KeyScope::Log, b"", b""));
+            assert!(matches!(refused, Err(Error::KeyLimit { size, .. }) if size == LIMIT + 96));
+            assert_eq!(log.tombstone(count - 1).unwrap().term, 300);
+        }
     }
 
     #[test]

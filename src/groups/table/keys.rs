@@ -40,18 +40,28 @@ enum Keys {
 struct Tree {
     values: BTreeMap<Box<[u8]>, OwnedValue>,
     totals: KeyTotals,
+    /// The sum of [`tombstone_size`] over all keys.
+    tombstones: u64,
 }
 
 impl Tree {
     fn of(packed: &PackedKeys, key: &[u8], stored: StoredValue<'_>) -> Tree {
         let keys = packed.iter().chain([(key, stored)]);
-        let values: BTreeMap<_, _> = keys.map(|(key, stored)| (key.into(), OwnedValue::of(stored))).collect();
+        let values: BTreeMap<Box<[u8]>, _> =
+            keys.map(|(key, stored)| (key.into(), OwnedValue::of(stored))).collect();
         // The segments are unknown here, so each record gets a total of its own.
         let mut starts: Vec<Lsn> = values.values().map(|stored| stored.record.lsn).collect();
         starts.sort_unstable();
         let totals = KeyTotals::of(values.values().map(|stored| stored.record), &starts);
-        Tree { values, totals }
+        let tombstones = values.iter().map(|(key, stored)| tombstone_size(key, &stored.value)).sum();
+        Tree { values, totals, tombstones }
     }
+}
+
+/// The [`counted_size`] of a [`GroupTombstone`], and 0 for any other key.
+#[inline]
+fn tombstone_size(key: &[u8], value: &[u8]) -> u64 {
+    if GroupTombstone::group_of(key).is_some() { counted_size(key, value) } else { 0 }
 }
 
 #[derive(Clone)]
@@ -84,10 +94,18 @@ impl std::fmt::Debug for KeyTable {
 }
 
 impl KeyTable {
-    /// The size with which these keys count against the log's limit.
+    /// The sum of [`counted_size`] over all keys.
     #[inline]
     pub(in crate::groups) fn size(&self) -> u64 {
         self.size
+    }
+
+    /// The part of [`KeyTable::size`] that the tombstones of groups take.
+    pub(in crate::groups) fn size_of_tombstones(&self) -> u64 {
+        match &self.keys {
+            Keys::Few(packed) => packed.iter().map(|(key, stored)| tombstone_size(key, stored.value)).sum(),
+            Keys::Many(tree) => tree.tombstones,
+        }
     }
 
     /// The memory that a change to a key probably touches, for prefetching.
@@ -125,11 +143,13 @@ impl KeyTable {
             }
             Keys::Many(tree) => {
                 tree.totals.add(stored.record);
+                tree.tombstones += tombstone_size(key, stored.value);
                 let Some(old) = tree.values.get_mut(key) else {
                     tree.values.insert(key.into(), OwnedValue::of(stored));
                     return;
                 };
                 tree.totals.remove(old.record);
+                tree.tombstones -= tombstone_size(key, &old.value);
                 self.size -= counted_size(key, &old.value);
                 old.record = stored.record;
                 // This runs under the commit lock, and a key that each batch rewrites rarely
@@ -163,6 +183,7 @@ impl KeyTable {
             Keys::Few(packed) => packed.remove(key),
             Keys::Many(tree) => {
                 if let Some(old) = tree.values.remove(key) {
+                    tree.tombstones -= tombstone_size(key, &old.value);
                     tree.totals.remove(old.record);
                 }
             }

@@ -9,7 +9,8 @@ pub const MAX_KEY_LEN: usize = 1 << 10;
 pub const MAX_VALUE_LEN: usize = 1 << 20;
 
 /// The maximum size of all keys of one log, which are kept in memory. Each key counts with its
-/// length, the length of its value, and [`KEY_OVERHEAD`].
+/// length, the length of its value, and [`KEY_OVERHEAD`]. The tombstones of removed Raft groups do
+/// not count.
 pub const MAX_TOTAL_KEY_BYTES: u64 = 256 << 20;
 
 /// The bytes that a key takes besides its name and value. They cover the key's slot in memory, and
