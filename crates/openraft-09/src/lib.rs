@@ -17,6 +17,7 @@
 mod adaptor;
 mod generated;
 mod machine;
+mod own_vote;
 mod traits;
 mod version;
 

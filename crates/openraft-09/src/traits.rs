@@ -68,20 +68,10 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogStorage<C> for GroupStore<C, K> {
         self.set_vote(vote).await.or_failed::<C>(ErrorSubject::Vote, ErrorVerb::Write)
     }
 
-    /// Returns a vote from before this store was opened as not committed, so that a restarted
-    /// leader holds an election.
-    ///
-    /// openraft 0.9 would otherwise resume the old term, and serve linearizable reads at the saved
-    /// committed log id, which a crash can leave behind the acknowledged writes. The stored vote
-    /// does not change, and every vote that openraft can save next is at least as high.
+    /// Returns this member's own vote from before this store was opened as not committed, so that a
+    /// restarted leader holds an election.
     async fn read_vote(&mut self) -> Stored<C, Option<VoteOf<C>>> {
-        // openraft 0.10 demotes its own vote, and needs a follower's unchanged for lease reads.
-        let is_from_this_run = self.has_saved_vote();
-        let mut vote = self.reader().vote().or_failed::<C>(ErrorSubject::Vote, ErrorVerb::Read)?;
-        if !is_from_this_run && let Some(vote) = &mut vote {
-            vote.committed = false;
-        }
-        Ok(vote)
+        self.vote_to_start_with().or_failed::<C>(ErrorSubject::Vote, ErrorVerb::Read)
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Stored<C, ()> {
@@ -97,6 +87,7 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogStorage<C> for GroupStore<C, K> {
         I: IntoIterator<Item = EntryOf<C>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        self.demote_vote_if_leading().await.or_failed::<C>(ErrorSubject::Vote, ErrorVerb::Write)?;
         let added = self.add(entries, |outcome| callback.log_io_completed(outcome)).await;
         added.or_failed::<C>(ErrorSubject::Logs, ErrorVerb::Write)
     }

@@ -132,7 +132,7 @@ impl RawLog {
     /// Saves the vote; it is durable when this returns.
     pub(crate) async fn save_vote(&self, vote: &Encoded) -> Result<()> {
         let mut batch = self.log.batch();
-        // A restarted follower of openraft 0.9 saves its stored vote again, which must work on a
+        // A restarted follower of openraft 0.9 may save its stored vote again, which must work on a
         // full disk. An empty batch only waits until the earlier ones are durable.
         let is_stored = self.saved(VOTE)?.is_some_and(|stored| stored.bytes == vote.bytes);
         if !is_stored {

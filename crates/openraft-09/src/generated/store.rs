@@ -108,6 +108,8 @@ struct Writer {
     purge_gate: Mutex<Option<Arc<PurgeGate>>>,
     /// Whether the stored vote was saved through this store, and not before it was opened.
     has_saved_vote: AtomicBool,
+    /// Each reader that `get_log_reader` has returned holds a clone.
+    readers: Arc<()>,
     log: Log,
     _lease: WriterLease,
 }
@@ -122,12 +124,15 @@ impl<C: RaftTypeConfig, K: Codec> Clone for GroupStore<C, K> {
 pub struct GroupReader<C: RaftTypeConfig, K: Codec = MessagePack> {
     raw: Arc<RawLog>,
     options: StoreOptions,
+    /// Lets the store count its readers.
+    token: Option<Arc<()>>,
     types: PhantomData<fn() -> (C, K)>,
 }
 
 impl<C: RaftTypeConfig, K: Codec> Clone for GroupReader<C, K> {
     fn clone(&self) -> Self {
-        GroupReader { raw: Arc::clone(&self.raw), options: self.options, types: PhantomData }
+        let token = self.token.clone();
+        GroupReader { raw: Arc::clone(&self.raw), options: self.options, token, types: PhantomData }
     }
 }
 
@@ -204,11 +209,13 @@ impl<C: RaftTypeConfig, K: Codec> GroupReader<C, K> {
 
 impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     pub(crate) fn new(log: &Log, (raw, lease): (RawLog, WriterLease)) -> Self {
-        let reader = GroupReader { raw: Arc::new(raw), options: log.store_options(), types: PhantomData };
+        let reader =
+            GroupReader { raw: Arc::new(raw), options: log.store_options(), token: None, types: PhantomData };
         let writer = Writer {
             lock: AsyncMutex::new(()),
             purge_gate: Mutex::new(None),
             has_saved_vote: AtomicBool::new(false),
+            readers: Arc::default(),
             log: log.clone(),
             _lease: lease,
         };
@@ -227,7 +234,19 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     }
 
     pub(crate) fn reader(&self) -> GroupReader<C, K> {
-        self.reader.clone()
+        GroupReader { token: Some(Arc::clone(&self.writer.readers)), ..self.reader.clone() }
+    }
+
+    /// Whether a reader of this store exists.
+    #[allow(dead_code)] // Only openraft 0.9 needs it.
+    pub(crate) fn has_readers(&self) -> bool {
+        Arc::strong_count(&self.writer.readers) > 1
+    }
+
+    /// The log's [node id](crate::LogOptions::node_id).
+    #[allow(dead_code)] // Only openraft 0.9 needs it.
+    pub(crate) fn node_id(&self) -> Option<u64> {
+        self.writer.log.group_log().wal().owner()
     }
 
     fn encode_log_id(&self, id: &LogIdOf<C>) -> Result<Encoded> {
@@ -262,6 +281,17 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     #[allow(dead_code)] // Only openraft 0.9 needs it.
     pub(crate) fn has_saved_vote(&self) -> bool {
         self.writer.has_saved_vote.load(Ordering::Acquire)
+    }
+
+    /// Durably saves the vote that `replace` returns for the stored one, even if it is lower.
+    #[allow(dead_code)] // Only openraft 0.9 needs it.
+    pub(crate) async fn replace_vote(
+        &self,
+        replace: impl FnOnce(VoteOf<C>) -> Option<VoteOf<C>>,
+    ) -> Result<()> {
+        let _writing = self.writer.lock.lock().await;
+        let Some(vote) = self.reader.vote()?.and_then(replace) else { return Ok(()) };
+        self.reader.raw.save_vote(&self.encode_vote(&vote)?).await
     }
 
     fn encode_vote(&self, vote: &VoteOf<C>) -> Result<Encoded> {

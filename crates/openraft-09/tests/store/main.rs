@@ -23,6 +23,7 @@ mod guide;
 mod lost_data;
 #[path = "../../../openraft/tests/store/migrate.rs"]
 mod migrate;
+mod own_vote;
 mod peers;
 #[path = "../../../openraft/tests/store/snapshots.rs"]
 mod snapshots;
