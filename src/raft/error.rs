@@ -205,6 +205,35 @@ with_group_errors! {
             received: u64,
         },
 
+        /// The data of a streamed snapshot has another length than the sender's. It is discarded.
+        #[error(
+            "group {group}: the snapshot at {index} has {sent} bytes, but the transport has delivered {received}. Drop its \
+             message, and let the sender report the failure to raft, which sends a snapshot again"
+        )]
+        SnapshotLength {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+            /// The length that the sender has declared.
+            sent: u64,
+            /// The bytes that have arrived.
+            received: u64,
+        },
+
+        /// The message of a streamed snapshot does not declare the length of its data, so a
+        /// transfer that ends early could not be detected.
+        #[error(
+            "group {group}: the message of the snapshot at {index} does not declare the length of its data. Send the \
+             message after `GroupStorage::take_snapshot` has written that into it, with its `context` and `reject_hint`"
+        )]
+        SnapshotWithoutLength {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+        },
+
         /// A snapshot's index is beyond the applied index.
         #[error(
             "group {group}: snapshot at {index} is beyond the applied index {applied}: record what is \
@@ -420,11 +449,12 @@ with_group_errors! {
             group: u64,
         },
 
-        /// The application has passed a snapshot without data to `RawNode::step`. Only the loop's
-        /// own `step` can tell an empty state from a streamed one. Nothing was installed.
+        /// The application has passed a snapshot to `RawNode::step` whose data is neither in the
+        /// message nor received. Nothing was installed.
         #[error(
-            "group {group}: `RawNode::step` was given the snapshot at {index}, which has no data. Pass messages to \
-             `ReadyLoop::step`, and that of a streamed snapshot to `ReadyLoop::step_snapshot`"
+            "group {group}: `RawNode::step` was given the snapshot at {index}, which has no data. Receive a streamed \
+             snapshot with `GroupStorage::snapshot_receiver` first, and keep the result until the Ready is stored. Under a \
+             `ReadyLoop`, pass messages to its `step` or `step_snapshot`"
         )]
         SnapshotNotReceived {
             /// The group.
@@ -594,11 +624,12 @@ impl From<Below> for Error {
 
 /// Converts for [`SnapshotSink`](super::SnapshotSink) and
 /// [`SnapshotSource`](super::SnapshotSource). The kind is the OS error's, or `InvalidData` for
-/// corruption; `io::Error::get_ref` returns the original error.
+/// corruption and a wrong length; `io::Error::get_ref` returns the original error.
 impl From<Error> for io::Error {
     fn from(e: Error) -> Self {
         let kind = match &e {
             Error::Log(crate::Error::Corruption(_)) | Error::CorruptKey { .. } => io::ErrorKind::InvalidData,
+            Error::SnapshotLength { .. } => io::ErrorKind::InvalidData,
             Error::Log(below) => below.io_kind().unwrap_or(io::ErrorKind::Other),
             _ => io::ErrorKind::Other,
         };

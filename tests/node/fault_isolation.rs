@@ -418,6 +418,7 @@ fn w17_applied_report_before_snapshot_is_durable() {
     snapshot.mut_metadata().index = 10;
     snapshot.mut_metadata().term = 3;
     snapshot.mut_metadata().set_conf_state(members(&[1, 2]));
+    snapshot.data = b"state"[..].into();
     m.set_snapshot(snapshot);
     node.step(m).unwrap();
     let handed_out = std::iter::repeat_with(|| node.wait_durable().unwrap().apply).take(3).flatten().next();

@@ -628,6 +628,7 @@ fn applied_is_not_stored_during_install() {
     meta.index = last + 50;
     meta.term = 1;
     meta.set_conf_state(members());
+    coming.mut_snapshot().data = b"state"[..].into();
     three.step(coming).unwrap();
     three.report_durably_applied(last).unwrap();
     three.compact(stored.unwrap().0).unwrap();
@@ -817,8 +818,6 @@ fn on_demand_snapshot_is_streamed() {
     }
     let mut snapshot = snapshot.unwrap();
     let message = snapshot.message().clone();
-    let kept = services[2].node().receive_snapshot(message.clone()).unwrap_err();
-    assert!(matches!(kept, NodeError::Storage(Error::SnapshotsOnDemand { .. })), "{kept}");
     let staging = Staging::default();
     let mut receiving = services[2].node().receive_snapshot_into(message, Box::new(staging.clone())).unwrap();
     io::copy(&mut snapshot, &mut receiving).unwrap();

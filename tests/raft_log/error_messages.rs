@@ -145,8 +145,9 @@ fn streamed_snapshot_without_data() -> Vec<Met> {
     raw.step(message).unwrap();
     vec![met(
         ready_loop.next(&mut raw).unwrap_err(),
-        "group 7: `RawNode::step` was given the snapshot at 5, which has no data. Pass messages to \
-         `ReadyLoop::step`, and that of a streamed snapshot to `ReadyLoop::step_snapshot`",
+        "group 7: `RawNode::step` was given the snapshot at 5, which has no data. Receive a streamed snapshot with \
+         `GroupStorage::snapshot_receiver` first, and keep the result until the Ready is stored. Under a `ReadyLoop`, pass \
+         messages to its `step` or `step_snapshot`",
     )]
 }
 
@@ -440,13 +441,28 @@ fn snapshots_to_install() -> Vec<Met> {
             "group 7: the snapshot to be installed is at 0; the one received at 50 differs in index, \
              term or members, or belongs to another group: receive the right one",
         ),
+        met(
+            receive_nothing_of(8),
+            "group 7: the snapshot at 50 has 8 bytes, but the transport has delivered 0. Drop its message, and let the \
+             sender report the failure to raft, which sends a snapshot again",
+        ),
+        met(
+            receive_nothing_of(0),
+            "group 7: the message of the snapshot at 50 does not declare the length of its data. Send the message after \
+             `GroupStorage::take_snapshot` has written that into it, with its `context` and `reject_hint`",
+        ),
     ]
+}
+
+fn receive_nothing_of(declared: usize) -> Error {
+    let message = seawall_test_support::raft::streamed(&snapshot(50, 3, &[1]), declared);
+    seasoned().group(7).snapshot_receiver(&message).and_then(|receiver| receiver.finish()).unwrap_err()
 }
 
 fn mismatched_received_snapshot() -> Error {
     let node = seasoned();
-    let metadata = snapshot(50, 3, &[1]).get_metadata().clone();
-    let mut receiver = node.group(7).snapshot_receiver(&metadata).unwrap();
+    let message = seawall_test_support::raft::streamed(&snapshot(50, 3, &[1]), 8);
+    let mut receiver = node.group(7).snapshot_receiver(&message).unwrap();
     receiver.write_all(b"the data").unwrap();
     let received = receiver.finish().unwrap();
     node.log().batch().ready_received(7, &raft::Ready::default(), received).unwrap_err()

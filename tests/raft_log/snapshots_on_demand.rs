@@ -101,7 +101,6 @@ fn compaction_is_limited_to_durably_applied() {
     let beyond = batch.set_durably_applied(7, 21, 2).unwrap_err();
     assert!(matches!(beyond, Error::AppliedBeyondCommit { index: 21, commit: 20, .. }), "{beyond}");
     assert!(matches!(group.save_snapshot(15, conf(&[1]), b""), Err(Error::SnapshotsOnDemand { group: 7 })));
-    assert!(matches!(group.snapshot_receiver(&at(30, 2)), Err(Error::SnapshotsOnDemand { group: 7 })));
     drop((batch, group));
     log.close().unwrap();
     drop(log);
@@ -149,10 +148,13 @@ fn provider_gets_required_range() {
     group.stream_snapshots();
     let made = group.snapshot(0, 3).unwrap();
     assert!(made.data.is_empty());
-    assert!(group.take_snapshot(2, made.get_metadata()).is_none(), "another member");
-    let mut data = group.take_snapshot(3, made.get_metadata()).unwrap();
+    let mut message = raft::eraftpb::Message { to: 2, ..Default::default() };
+    message.set_snapshot(made);
+    assert!(group.take_snapshot(&mut message).is_none(), "another member");
+    message.to = 3;
+    let mut data = group.take_snapshot(&mut message).unwrap();
     assert_eq!((data.len(), data.read_rest().unwrap()), (15, content(10)));
-    assert!(group.take_snapshot(3, made.get_metadata()).is_none(), "taken");
+    assert!(group.take_snapshot(&mut message).is_none(), "taken");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::io::Write as _;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use raft::{Config, GetEntriesContext, RaftState, RawNode, Storage, StorageError};
 use seawall::raft::{Error, GroupStorage, ReceivedSnapshot};
-use seawall_test_support::raft::{Node, conf, options, snapshot, state_at};
+use seawall_test_support::raft::{Node, conf, options, snapshot, state_at, streamed};
 
 /// A storage whose snapshots have only metadata.
 #[derive(Clone)]
@@ -118,8 +118,8 @@ fn data_is_installed_with_its_ready() {
                 snapshots += 1;
                 assert!(message.get_snapshot().data.is_empty());
                 let mut source = voter.node.group(1).snapshot_source().unwrap().unwrap();
-                let metadata = message.get_snapshot().get_metadata();
-                let mut receiver = learner.node.group(1).snapshot_receiver(metadata).unwrap();
+                let declared = streamed(message.get_snapshot(), source.len() as usize);
+                let mut receiver = learner.node.group(1).snapshot_receiver(&declared).unwrap();
                 let copied = std::io::copy(&mut source, &mut receiver).unwrap();
                 assert_eq!((copied, receiver.written()), (source.len(), source.len()));
                 learner.received = Some(receiver.finish().unwrap());
@@ -153,8 +153,8 @@ fn files(node: &Node) -> usize {
 
 /// Receives a complete snapshot at this index.
 fn receive(node: &Node, index: u64) -> ReceivedSnapshot {
-    let metadata = snapshot(index, 1, &[1, 2]).get_metadata().clone();
-    let mut receiver = node.group(1).snapshot_receiver(&metadata).unwrap();
+    let message = streamed(&snapshot(index, 1, &[1, 2]), state_at(index).len());
+    let mut receiver = node.group(1).snapshot_receiver(&message).unwrap();
     receiver.write_all(&state_at(index)).unwrap();
     receiver.finish().unwrap()
 }
@@ -163,8 +163,8 @@ fn receive(node: &Node, index: u64) -> ReceivedSnapshot {
 fn uninstalled_data_is_removed() {
     let mut node = Node::new();
     node.create(1);
-    let metadata = snapshot(20, 1, &[1, 2]).get_metadata().clone();
-    let mut receiver = node.group(1).snapshot_receiver(&metadata).unwrap();
+    let message = streamed(&snapshot(20, 1, &[1, 2]), state_at(20).len());
+    let mut receiver = node.group(1).snapshot_receiver(&message).unwrap();
     receiver.write_all(&state_at(20)).unwrap();
     assert_eq!(files(&node), 1);
     drop(receiver);
@@ -214,8 +214,8 @@ fn invalid_snapshot_is_refused_before_receiving() {
     node.create(1);
     node.append_committed(1, 1, 10, 2);
     let refuse = |index, term, voters: &[u64]| {
-        let metadata = snapshot(index, term, voters).get_metadata().clone();
-        node.group(1).snapshot_receiver(&metadata).unwrap_err()
+        let message = streamed(&snapshot(index, term, voters), 1);
+        node.group(1).snapshot_receiver(&message).unwrap_err()
     };
     assert!(matches!(refuse(9, 2, &[1]), Error::SnapshotOutOfDate { index: 9, commit: 10, .. }));
     assert!(matches!(refuse(20, 1, &[1]), Error::SnapshotTermFalls { index: 20, .. }));

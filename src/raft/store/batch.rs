@@ -108,7 +108,9 @@ impl WriteBatch {
 
     /// Stages a Ready's snapshot, entries and HardState as one unit.
     ///
-    /// A snapshot's data is written to its file here, before this returns.
+    /// A snapshot's data is written to its file here, before this returns. If the group
+    /// [streams](crate::raft::GroupStorage::stream_snapshots) its snapshots, the application must
+    /// still hold the [`ReceivedSnapshot`] of one without data.
     ///
     /// # Errors
     /// As [`WriteBatch::install_snapshot`], [`WriteBatch::append`] and
@@ -116,7 +118,8 @@ impl WriteBatch {
     /// if the group may have lost data: do not send its messages.
     #[inline]
     pub fn ready(&mut self, group: u64, rd: &Ready) -> Result<()> {
-        self.stage_own_ready(group, rd, None)
+        let received = self.streamed_data(group, rd.snapshot())?;
+        self.stage_own_ready(group, rd, received)
     }
 
     /// Like [`WriteBatch::ready`], for a Ready whose snapshot data was received separately
@@ -129,6 +132,37 @@ impl WriteBatch {
     /// dropped.
     pub fn ready_received(&mut self, group: u64, rd: &Ready, received: ReceivedSnapshot) -> Result<()> {
         self.stage_own_ready(group, rd, Some(received))
+    }
+
+    /// The file with the data of a snapshot that has none itself, if the log must store that data.
+    #[inline]
+    pub(super) fn streamed_data(
+        &mut self,
+        group: u64,
+        snapshot: &Snapshot,
+    ) -> Result<Option<ReceivedSnapshot>> {
+        if snapshot.is_empty() || !snapshot.data.is_empty() {
+            return Ok(None);
+        }
+        match self.view(group)?.1.fixed().snapshots {
+            Snapshots::Kept(_) => self.received(group, snapshot.get_metadata()),
+            // The announcement has checked it, and the database has the data.
+            Snapshots::OnDemand(_) => Ok(None),
+        }
+    }
+
+    /// The received snapshot with this metadata, which a group that streams must have. Without it,
+    /// the state machine would be replaced by an empty or a truncated one.
+    fn received(&self, group: u64, metadata: &SnapshotMetadata) -> Result<Option<ReceivedSnapshot>> {
+        if !self.shared.providers().streams(group) {
+            return Ok(None);
+        }
+        let (at, _) = position_and_members(metadata);
+        let stored = self.shared.log().group(group);
+        match stored.and_then(|stored| self.shared.received_files().find(&stored, at)) {
+            Some(received) => Ok(Some(received)),
+            None => Err(Error::SnapshotNotReceived { group, index: at.index }),
+        }
     }
 
     /// Stages a Ready of the application's own loop. It may have called `RawNode::new` itself,
@@ -469,8 +503,16 @@ impl WriteBatch {
     /// second. The announcement distinguishes this case from a log that has lost entries.
     ///
     /// # Errors
-    /// As [`WriteBatch::ready`]; [`Error::SnapshotsAreKept`].
+    /// As [`WriteBatch::ready`]; [`Error::SnapshotsAreKept`]; [`Error::SnapshotNotReceived`] if the
+    /// group streams its snapshots, and the application holds no [`ReceivedSnapshot`] for this one.
     pub fn announce_snapshot(&mut self, group: u64, metadata: &SnapshotMetadata) -> Result<()> {
+        self.view(group)?;
+        self.received(group, metadata)?;
+        self.announce(group, metadata)
+    }
+
+    /// Like [`WriteBatch::announce_snapshot`], for a snapshot whose data a driver has checked.
+    pub(in crate::raft) fn announce(&mut self, group: u64, metadata: &SnapshotMetadata) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         let (at, conf) = position_and_members(metadata);
         view.announce(&|index| self.groups.term(nth, index), at, conf)?;
@@ -492,11 +534,13 @@ impl WriteBatch {
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::EmptyConfState`], [`Error::SnapshotOutOfDate`],
-    /// [`Error::SnapshotTermFalls`]; [`Error::Log`] when the file cannot be written.
+    /// [`Error::SnapshotTermFalls`], [`Error::SnapshotNotReceived`]; [`Error::Log`] when the file
+    /// cannot be written.
     pub fn install_snapshot(&mut self, group: u64, snapshot: &Snapshot) -> Result<()> {
         let (_, view) = self.view(group)?;
         view.check_keeps_later_entries(snapshot.get_metadata().index)?;
-        self.install(group, snapshot, None)
+        let received = self.streamed_data(group, snapshot)?;
+        self.install(group, snapshot, received)
     }
 
     /// Like [`WriteBatch::install_snapshot`], for a snapshot that raft has accepted. Its data is in

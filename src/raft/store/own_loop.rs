@@ -143,7 +143,8 @@ fn submit_in_parts(storage: &GroupStorage, parts: &Parts, ready: &Ready) -> Resu
         if ready.snapshot().is_empty() {
             return Ok(());
         }
-        batch.install(storage.id(), ready.snapshot(), None)
+        let received = batch.streamed_data(storage.id(), ready.snapshot())?;
+        batch.install(storage.id(), ready.snapshot(), received)
     };
     drop(parts.submit_ready(stage_snapshot, ready.entries(), &mut 0)?);
     // An entry that fills a batch has left no space for its commit index.

@@ -16,6 +16,7 @@ use super::options::RaftOptions;
 use super::snapshot::backup_lock::{FrozenReferences, References};
 use super::snapshot::provider::Providers;
 use super::snapshot::{FileWriter, Meta, SnapshotDir};
+use super::snapshot_receiver::ReceivedFiles;
 use super::snapshot_thread::SnapshotThread;
 use super::state::SnapshotRef;
 use super::storage::last;
@@ -48,6 +49,7 @@ struct Files {
     postponed_keys: PostponedKeys,
     deferred_member_ids: DeferredMemberIds,
     providers: Providers,
+    received: ReceivedFiles,
     /// Whether a host would replace the log by its peers' data after corruption.
     is_rebuildable: AtomicBool,
 }
@@ -147,6 +149,7 @@ impl RaftShared {
             postponed_keys: PostponedKeys::default(),
             deferred_member_ids: DeferredMemberIds::default(),
             providers: options.providers(),
+            received: ReceivedFiles::default(),
             is_rebuildable: AtomicBool::new(false),
         };
         let snapshot_thread = Arc::new(SnapshotThread::new(log.wal().opener().clone()));
@@ -231,6 +234,10 @@ impl RaftShared {
     #[inline]
     pub(super) fn deferred_member_ids(&self) -> &DeferredMemberIds {
         &self.files.deferred_member_ids
+    }
+
+    pub(super) fn received_files(&self) -> &ReceivedFiles {
+        &self.files.received
     }
 
     pub(crate) fn providers(&self) -> &Providers {

@@ -3,33 +3,37 @@
 //! Raft reads only a snapshot's metadata. An application that drives raft itself can therefore send
 //! the message without data, stream the data separately, and install the result with the Ready that
 //! restores it. The result on disk is the same as if the message had carried the data.
+//!
+//! **Invariant.** A [`ReceivedSnapshot`] has all the bytes that its sender has declared.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::io::{self, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
-use ::raft::eraftpb::{ConfState, Snapshot, SnapshotMetadata};
+use ::raft::eraftpb::{ConfState, Message, Snapshot, SnapshotMetadata};
+use parking_lot::Mutex;
 
-use super::codec::state_fields;
+use super::codec::declaration::Length;
 use super::raft_shared::RaftShared;
 use super::snapshot::{FileWriter, Meta, NewFiles, SnapshotSource};
 use super::state::{SnapshotRef, Snapshots};
 use super::storage::GroupStorage;
 use super::validate_batch::View;
-use crate::groups::raft_interface::GroupContents;
 use crate::groups::{Group, Position};
 use crate::raft::error::{Error, Result};
 
 /// Receives a leader's snapshot of any size, buffering at most one chunk.
 ///
-/// Like [`SnapshotSink`](crate::raft::SnapshotSink), but a batch installs the result:
-/// [`WriteBatch::ready_received`](crate::raft::WriteBatch::ready_received).
+/// [`GroupStorage::snapshot_receiver`] returns it. It writes a file beside the log, like a
+/// [`SnapshotSink`](crate::raft::SnapshotSink), but raft decides whether that is installed.
 #[must_use = "a snapshot is only received by calling `finish`"]
 pub struct SnapshotReceiver {
     writer: FileWriter,
     group: Group,
     conf: ConfState,
+    length: Length,
     shared: RaftShared,
 }
 
@@ -43,14 +47,22 @@ impl fmt::Debug for SnapshotReceiver {
 }
 
 impl SnapshotReceiver {
-    pub(crate) fn begin(shared: &RaftShared, group: &Group, metadata: &SnapshotMetadata) -> Result<Self> {
+    /// Begins to receive a snapshot that replaces the whole log.
+    pub(in crate::raft) fn begin(
+        storage: &GroupStorage,
+        metadata: &SnapshotMetadata,
+        length: Length,
+    ) -> Result<Self> {
         let at = Position { index: metadata.index, term: metadata.term };
         let conf = metadata.get_conf_state();
-        let contents = group.read()?;
-        check_kept(group.id(), &contents)?;
-        View::of(group.id(), &contents).install(&|index| contents.term(index), at, conf)?;
+        let contents = storage.read()?;
+        let mut view = View::of(storage.id(), &contents);
+        match view.fixed().snapshots {
+            Snapshots::Kept(_) => view.install(&|index| contents.term(index), at, conf)?,
+            Snapshots::OnDemand(_) => view.announce(&|index| contents.term(index), at, conf)?,
+        }
         drop(contents);
-        Self::create(shared, group, at, conf)
+        Self::begin_for_prefix(storage, metadata, length)
     }
 
     /// Begins to receive a snapshot that replaces only a prefix of the log, and so may lie below
@@ -58,23 +70,13 @@ impl SnapshotReceiver {
     pub(in crate::raft) fn begin_for_prefix(
         storage: &GroupStorage,
         metadata: &SnapshotMetadata,
-    ) -> Result<Self> {
-        check_kept(storage.id(), &*storage.read()?)?;
-        Self::begin_unchecked(storage, metadata)
-    }
-
-    /// Begins to receive a snapshot, whatever the group's policy and commit index are.
-    pub(in crate::raft) fn begin_unchecked(
-        storage: &GroupStorage,
-        metadata: &SnapshotMetadata,
+        length: Length,
     ) -> Result<Self> {
         let at = Position { index: metadata.index, term: metadata.term };
-        Self::create(storage.shared(), storage.as_group(), at, metadata.get_conf_state())
-    }
-
-    fn create(shared: &RaftShared, group: &Group, at: Position, conf: &ConfState) -> Result<Self> {
-        let writer = FileWriter::create(shared.snapshots(), &Meta { group: group.id(), at, conf })?;
-        Ok(SnapshotReceiver { writer, group: group.clone(), conf: conf.clone(), shared: shared.clone() })
+        let conf = metadata.get_conf_state().clone();
+        let shared = storage.shared().clone();
+        let writer = FileWriter::create(shared.snapshots(), &Meta { group: storage.id(), at, conf: &conf })?;
+        Ok(SnapshotReceiver { writer, group: storage.as_group().clone(), conf, length, shared })
     }
 
     pub(in crate::raft) fn take_all(&mut self, bytes: &[u8]) -> Result<()> {
@@ -90,20 +92,19 @@ impl SnapshotReceiver {
     /// Completes the file. It is durable when this returns; the group is not changed yet.
     ///
     /// # Errors
-    /// The error of an earlier failed write; [`Error::Log`] when the file cannot be written.
+    /// The error of an earlier failed write; [`Error::SnapshotLength`] if the data is shorter or
+    /// longer than the sender's, as after a broken connection; [`Error::Log`] when the file cannot
+    /// be written. The file is then removed.
     pub fn finish(self) -> Result<ReceivedSnapshot> {
-        let SnapshotReceiver { writer, group, conf, shared } = self;
-        let len = writer.written();
+        let SnapshotReceiver { writer, group, conf, length, shared } = self;
+        // A failed write explains a wrong length.
+        writer.check_writable()?;
+        length.check(group.id(), writer.position().index, writer.written())?;
         let file = shared.finish_snapshot_file(&group, &conf, writer)?;
         let installing = AtomicBool::new(false);
-        Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, len, installing, group, conf, shared }) })
-    }
-}
-
-fn check_kept(group: u64, contents: &GroupContents) -> Result<()> {
-    match state_fields::fixed_of(contents.state()).snapshots {
-        Snapshots::Kept(_) => Ok(()),
-        Snapshots::OnDemand(_) => Err(Error::SnapshotsOnDemand { group }),
+        let file = Arc::new(ReceivedFile { file, installing, group, conf, shared });
+        file.shared.received_files().insert(&file);
+        Ok(ReceivedSnapshot { file })
     }
 }
 
@@ -129,8 +130,6 @@ pub struct ReceivedSnapshot {
 
 struct ReceivedFile {
     file: SnapshotRef,
-    /// The length of the snapshot's data.
-    len: u64,
     /// Set once the group owns the file.
     installing: AtomicBool,
     group: Group,
@@ -163,9 +162,8 @@ impl ReceivedSnapshot {
             &snapshot.data,
         )?;
         let installing = AtomicBool::new(false);
-        let len = snapshot.data.len() as u64;
         let group = storage.as_group().clone();
-        Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, len, installing, group, conf, shared }) })
+        Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, installing, group, conf, shared }) })
     }
 
     /// Opens the received data for reading.
@@ -186,10 +184,6 @@ impl ReceivedSnapshot {
         Err(Error::OtherSnapshot { group: mine.group.id(), index: at.index, received: mine.file.at.index })
     }
 
-    pub(crate) fn len(&self) -> u64 {
-        self.file.len
-    }
-
     pub(crate) fn file(&self) -> SnapshotRef {
         self.file.file
     }
@@ -203,6 +197,9 @@ impl ReceivedSnapshot {
 
 impl Drop for ReceivedFile {
     fn drop(&mut self) {
+        if self.shared.is_here() {
+            self.shared.received_files().remove_dropped(self.group.id());
+        }
         if !self.installing.load(Ordering::Relaxed) {
             self.shared.snapshots().discard(self.group.id(), self.file, crate::Lsn::ZERO);
             self.shared.sweep_snapshots();
@@ -210,16 +207,53 @@ impl Drop for ReceivedFile {
     }
 }
 
+/// The streamed snapshots that are complete, and that the application or a driver still holds.
+#[derive(Debug, Default)]
+pub(super) struct ReceivedFiles {
+    by_group: Mutex<HashMap<u64, Vec<Weak<ReceivedFile>>>>,
+}
+
+impl ReceivedFiles {
+    fn insert(&self, file: &Arc<ReceivedFile>) {
+        self.by_group.lock().entry(file.group.id()).or_default().push(Arc::downgrade(file));
+    }
+
+    fn remove_dropped(&self, group: u64) {
+        let mut by_group = self.by_group.lock();
+        let Some(files) = by_group.get_mut(&group) else { return };
+        files.retain(|file| file.strong_count() > 0);
+        if files.is_empty() {
+            by_group.remove(&group);
+        }
+    }
+
+    /// The group's snapshot at this position, unless it is installed already.
+    pub(super) fn find(&self, group: &Group, at: Position) -> Option<ReceivedSnapshot> {
+        // Dropping a file takes the lock, so no file may be upgraded under it.
+        let files = self.by_group.lock().get(&group.id())?.clone();
+        let is_wanted = |file: &Arc<ReceivedFile>| {
+            file.file.at == at && file.group.is_same(group) && !file.installing.load(Ordering::Relaxed)
+        };
+        let file = files.iter().filter_map(Weak::upgrade).find(is_wanted)?;
+        Some(ReceivedSnapshot { file })
+    }
+}
+
 impl GroupStorage {
-    /// Starts receiving a leader's snapshot whose data is streamed separately from the message with
-    /// this metadata. [`WriteBatch::ready_received`](crate::raft::WriteBatch::ready_received)
-    /// installs the result.
+    /// Starts receiving the data of a leader's [streamed](GroupStorage::stream_snapshots) snapshot.
+    /// `message` is its `MsgSnapshot`, which declares the data's length.
+    ///
+    /// Pass the message to raft only after [`SnapshotReceiver::finish`] has succeeded: through
+    /// [`ReadyLoop::step_snapshot`](crate::raft::ReadyLoop::step_snapshot), or through
+    /// `RawNode::step` in a loop of your own. That loop keeps the [`ReceivedSnapshot`] until it has
+    /// stored the next Ready. The state machine then reads [`GroupStorage::snapshot_source`].
     ///
     /// # Errors
-    /// As [`WriteBatch::install_snapshot`](crate::raft::WriteBatch::install_snapshot); nothing is
+    /// [`Error::SnapshotWithoutLength`]; otherwise as
+    /// [`WriteBatch::install_snapshot`](crate::raft::WriteBatch::install_snapshot). Nothing is
     /// changed.
-    pub fn snapshot_receiver(&self, metadata: &SnapshotMetadata) -> Result<SnapshotReceiver> {
+    pub fn snapshot_receiver(&self, message: &Message) -> Result<SnapshotReceiver> {
         self.shared().check_opener()?;
-        SnapshotReceiver::begin(self.shared(), self.as_group(), metadata)
+        SnapshotReceiver::begin(self, message.get_snapshot().get_metadata(), Length::of(self.id(), message)?)
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ::raft::eraftpb::{ConfState, Snapshot, SnapshotMetadata};
+use ::raft::eraftpb::{ConfState, Message, Snapshot};
 
 use super::codec::conf_state::is_listed;
-use super::codec::state_fields;
+use super::codec::{declaration, state_fields};
 use super::snapshot::provider::{Provided, SnapshotData, SnapshotProvider, SnapshotRequest};
 use super::state::{Durable, Fixed, Snapshots};
 use super::storage::GroupStorage;
@@ -28,31 +28,32 @@ impl GroupStorage {
     /// then carry no data; the sender gets it from [`GroupStorage::take_snapshot`]. A
     /// [`Node`](crate::raft::Node) does this automatically.
     ///
-    /// With your own `RawNode` loop, in short (`docs/embed/large-snapshots.md` has all steps):
+    /// With your own `RawNode`, in short (`docs/embed/large-snapshots.md` has all steps):
     ///
     /// 1. Call this once on every member, before you start raft.
-    /// 2. When you send a `MsgSnapshot`, stream the data from `GroupStorage::take_snapshot` to the
-    ///    other member over any connection, and call `report_snapshot`.
-    /// 3. The receiver writes the data to `GroupStorage::snapshot_receiver(metadata)`, and passes
-    ///    the result of `finish` to `ReadyLoop::step_snapshot`, with the message. A database
-    ///    receives the data by itself, and then steps the message.
-    /// 4. Without a `ReadyLoop`, step the message, and store the Ready that restores the snapshot
-    ///    with `WriteBatch::ready_received`. If their index, term or members differ, it fails, and
-    ///    the snapshot must be received again. Only a driver's message has the data's length, so
-    ///    your transport must detect a transfer that ends early.
+    /// 2. Pass each `MsgSnapshot` to `GroupStorage::take_snapshot`. Send the message and the data
+    ///    to the other member over any connection, and call `report_snapshot`.
+    /// 3. The receiver writes the data to [`GroupStorage::snapshot_receiver`], which checks its
+    ///    length, and only then passes the message to raft.
     pub fn stream_snapshots(&self) {
         if self.shared().is_here() {
             self.shared().providers().stream(self.id());
         }
     }
 
-    /// Takes the data for raft's latest snapshot message to this member. `None` if it was already
-    /// taken, or if `metadata` is not from the latest message.
+    /// Takes the data for a `MsgSnapshot`, and writes its length into that message, which must be
+    /// sent afterwards. `None` if the data was already taken, or if raft has since made another
+    /// snapshot for that member.
     #[must_use]
-    pub fn take_snapshot(&self, to: u64, metadata: &SnapshotMetadata) -> Option<SnapshotData> {
+    pub fn take_snapshot(&self, message: &mut Message) -> Option<SnapshotData> {
+        if !self.shared().is_here() {
+            return None;
+        }
+        let metadata = message.get_snapshot().get_metadata();
         let at = Position { index: metadata.index, term: metadata.term };
-        let here = self.shared().is_here();
-        here.then(|| self.shared().providers().take(self.id(), to, at)).flatten()
+        let data = self.shared().providers().take(self.id(), message.to, at)?;
+        declaration::declare_length(message, data.len());
+        Some(data)
     }
 
     /// A snapshot at or above `request_index`. `None` if there is none yet; raft asks again.

@@ -279,12 +279,20 @@ impl GroupStorage {
         Ok(true)
     }
 
-    /// Opens the newest snapshot for streaming. `None` if the group has none.
+    /// Opens the newest snapshot for streaming. `None` if the group has none. With snapshots on
+    /// demand, it opens the [received](GroupStorage::snapshot_receiver) snapshot that the database
+    /// has to install, if there is one.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::Log`] when the file cannot be opened, or its header is
     /// corrupt.
     pub fn snapshot_source(&self) -> Result<Option<SnapshotSource>> {
+        let snapshots = state_fields::fixed_of(self.read()?.state()).snapshots;
+        if let Snapshots::OnDemand(durable) = snapshots {
+            let received =
+                durable.announced.and_then(|at| self.shared.received_files().find(&self.group, at));
+            return received.map(|received| received.source()).transpose();
+        }
         loop {
             let Some(file) = self.snapshot_ref()? else { return Ok(None) };
             match self.shared.snapshots().open(self.id(), file) {

@@ -485,14 +485,14 @@ fn a_large_snapshot_is_saved_and_sent_as_a_stream() {
     for _ in 0..10 {
         leader.raw.tick();
         leader.run();
-        for message in std::mem::take(&mut leader.outbox) {
+        for mut message in std::mem::take(&mut leader.outbox) {
             if message.get_msg_type() != MessageType::MsgSnapshot {
                 joiner.raw.step(message).unwrap();
                 continue;
             }
-            let metadata = message.get_snapshot().get_metadata();
-            let mut receiver = joiner.storage().snapshot_receiver(metadata).unwrap();
-            std::io::copy(&mut leader.storage().take_snapshot(2, metadata).unwrap(), &mut receiver).unwrap();
+            let mut data = leader.storage().take_snapshot(&mut message).unwrap();
+            let mut receiver = joiner.storage().snapshot_receiver(&message).unwrap();
+            std::io::copy(&mut data, &mut receiver).unwrap();
             joiner.ready_loop.step_snapshot(&mut joiner.raw, message, receiver.finish().unwrap()).unwrap();
         }
         joiner.run();

@@ -1,6 +1,6 @@
 //! A snapshot that is lost, lacks its data or cannot be installed is noticed.
 
-use std::io::{Read as _, Write as _};
+use std::io::Read as _;
 use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Message, MessageType};
@@ -72,7 +72,9 @@ fn the_declarations_of_a_snapshot_are_the_released_ones() {
     use seawall_test_support::golden::golden_file;
     for (name, state) in [("empty", &b""[..]), ("streamed", b"state")] {
         let released = std::fs::read(golden_file("snapshot-messages").join(name)).unwrap();
-        assert_eq!(sending_leader(state).1.context, Message::parse_from_bytes(&released).unwrap().context);
+        let (leader, mut message) = sending_leader(state);
+        drop(leader.storage().take_snapshot(&mut message));
+        assert_eq!(message.context, Message::parse_from_bytes(&released).unwrap().context);
         let outcome =
             Member::new(2, &ConfState::default()).step(Message::parse_from_bytes(&released).unwrap());
         assert_eq!(outcome.is_ok(), state.is_empty(), "{name}: {outcome:?}");
@@ -105,29 +107,6 @@ fn a_streamed_snapshot_stops_a_receiver_that_steps_it_directly() {
     }
 }
 
-/// Passes `data` to a new member as the stream of `message`. Returns whether it is installed.
-fn installs(message: &Message, data: &[u8]) -> bool {
-    let mut member = Member::new(2, &ConfState::default());
-    let mut receiver = member.storage().snapshot_receiver(message.get_snapshot().get_metadata()).unwrap();
-    receiver.write_all(data).unwrap();
-    let received = receiver.finish().unwrap();
-    let outcome = member.ready_loop.step_snapshot(&mut member.raw, message.clone(), received);
-    member.run();
-    assert_eq!(member.storage().recovered().snapshot.is_some(), outcome.is_ok(), "{outcome:?}");
-    outcome.is_ok()
-}
-
-#[test]
-fn a_transfer_of_the_wrong_length_is_refused() {
-    let (_leader, message) = sending_leader(b"state");
-    for wrong in ["", "stat", "states"] {
-        assert!(!installs(&message, wrong.as_bytes()), "{wrong:?}");
-    }
-    assert!(installs(&message, b"state"));
-    // An earlier release declares no length.
-    assert!(installs(&Message { reject_hint: 0, ..message }, b"state"));
-}
-
 #[test]
 fn an_empty_state_needs_no_data() {
     let (_leader, streamed) = sending_leader(b"");
@@ -148,19 +127,9 @@ fn an_empty_state_needs_no_data() {
 }
 
 #[test]
-fn a_database_that_streams_restores_a_snapshot_without_data() {
-    let (_leader, message) = sending_leader(b"state");
-    let mut receiver = database(ConfState::default());
-    receiver.storage().stream_snapshots();
-    receiver.step(copied(&message)).unwrap();
-    let work = receiver.take_work();
-    assert!(matches!(&work[..], [Work::Restore(snapshot), _] if snapshot.data.is_empty()), "{work:?}");
-}
-
-#[test]
 fn a_streamed_transfer_is_lost_only_if_it_makes_no_progress() {
     let (mut leader, message) = sending_leader(&[7; 1000]);
-    let mut data = leader.storage().take_snapshot(2, message.get_snapshot().get_metadata()).unwrap();
+    let mut data = leader.storage().take_snapshot(&mut message.clone()).unwrap();
     let mut is_in_transit_after = |ticks| {
         for _ in 0..ticks {
             leader.raw.tick();
@@ -179,7 +148,7 @@ fn a_streamed_transfer_is_lost_only_if_it_makes_no_progress() {
 #[test]
 fn a_stream_that_is_dropped_unread_is_lost_at_its_deadline() {
     let (mut leader, message) = sending_leader(b"state");
-    drop(leader.storage().take_snapshot(2, message.get_snapshot().get_metadata()));
+    drop(leader.storage().take_snapshot(&mut message.clone()));
     let lost_at = (1..300).find(|_| {
         leader.raw.tick();
         leader.run();
@@ -197,7 +166,7 @@ fn a_stream_is_not_lost_while_it_waits_in_the_senders_queue() {
         let (mut leaders, messages): (Vec<_>, Vec<_>) =
             (1..=30).map(|group| begin_sending(start(group), b"state")).unzip();
         let take = |leader: &Member, message: &Message| {
-            leader.storage().take_snapshot(2, message.get_snapshot().get_metadata()).unwrap()
+            leader.storage().take_snapshot(&mut message.clone()).unwrap()
         };
         let mut queue: Vec<_> =
             leaders.iter().zip(&messages).filter(|_| is_data_queued).map(|(l, m)| take(l, m)).collect();
@@ -225,8 +194,7 @@ fn a_sender_that_hangs_stops_no_deadline() {
         let start = |group| Member::start(&Config::new(1), log.create_group(group, conf(&[1])).unwrap());
         let (mut leaders, messages): (Vec<_>, Vec<_>) =
             (1..=2).map(|group| begin_sending(start(group), b"state")).unzip();
-        let metadata = messages[0].get_snapshot().get_metadata();
-        let mut data = leaders[0].storage().take_snapshot(2, metadata).unwrap();
+        let mut data = leaders[0].storage().take_snapshot(&mut messages[0].clone()).unwrap();
         std::io::Read::read_exact(&mut data, &mut vec![0; bytes_read]).unwrap();
         for leader in &mut leaders {
             for _ in 0..210 {

@@ -66,10 +66,7 @@ impl Member {
             EventKind::Trimmed { index } => self.retention.leader_trimmed(index),
             EventKind::ReceiveSnapshot { message, reply } => {
                 // The connection that waits for this reply may be gone.
-                drop(reply.send(match self.queue.is_on_demand() {
-                    true => self.node.stage_snapshot(*message),
-                    false => self.node.receive_snapshot(*message),
-                }));
+                drop(reply.send(self.node.receive_snapshot(*message)));
             }
             EventKind::SnapshotSeat(seat) => {
                 let to = seat.receiver();

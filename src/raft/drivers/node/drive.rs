@@ -301,9 +301,9 @@ impl Node {
                 "message out"
             );
         }
-        for message in messages.extract_if(.., |m| m.get_msg_type() == MessageType::MsgSnapshot) {
+        for mut message in messages.extract_if(.., |m| m.get_msg_type() == MessageType::MsgSnapshot) {
             // Without data, raft has since asked for another snapshot, or the read has failed.
-            match member.storage().take_snapshot(message.to, message.get_snapshot().get_metadata()) {
+            match member.storage().take_snapshot(&mut message) {
                 Some(data) => member.send_snapshot(message, data),
                 None => member.raw.report_snapshot(message.to, SnapshotStatus::Failure),
             }

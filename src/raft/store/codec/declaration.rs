@@ -11,8 +11,9 @@
 use ::raft::eraftpb::Message;
 
 use crate::raft::SnapshotData;
+use crate::raft::error::{Error, Result};
 
-/// The `reject_hint` of a stream whose sender does not know its length, or is an earlier release.
+/// The `reject_hint` of a host's view of its database, whose length is known only at its end.
 const NO_LENGTH: u64 = 0;
 
 #[derive(Clone, Copy, Debug)]
@@ -34,19 +35,45 @@ pub(in crate::raft) fn declare(message: &mut Message, declared: Declared) {
     message.context = declared.context().into();
 }
 
-/// Declares a stream of `len` bytes, which may be [`SnapshotData::UNKNOWN_LENGTH`].
-pub(in crate::raft) fn declare_stream(message: &mut Message, len: u64) {
+/// Declares that the snapshot's data follows separately. It has `len` bytes, which may be
+/// [`SnapshotData::UNKNOWN_LENGTH`].
+pub(in crate::raft) fn declare_length(message: &mut Message, len: u64) {
+    if len == 0 {
+        return declare(message, Declared::Empty);
+    }
     declare(message, Declared::Streamed);
     message.reject_hint = if len == SnapshotData::UNKNOWN_LENGTH { NO_LENGTH } else { len };
 }
 
-/// Fails with the reason if `received` bytes are not the whole stream that `message` declares.
-pub(in crate::raft) fn check_length(message: &Message, received: u64) -> Result<(), &'static str> {
-    let has_length = is(message, Declared::Streamed) && message.reject_hint != NO_LENGTH;
-    if has_length && received != message.reject_hint {
-        return Err("the transport has delivered fewer or more bytes than the snapshot has");
+/// The length that the data of a snapshot must have.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::raft) enum Length {
+    Exactly(u64),
+    /// The protocol of the hosts marks the end of a stream, and detects a transfer without it.
+    CheckedByHost,
+}
+
+impl Length {
+    /// The length that a snapshot's message declares.
+    pub(in crate::raft) fn of(group: u64, message: &Message) -> Result<Length> {
+        if is(message, Declared::Empty) {
+            return Ok(Length::Exactly(0));
+        }
+        if is(message, Declared::Streamed) && message.reject_hint != NO_LENGTH {
+            return Ok(Length::Exactly(message.reject_hint));
+        }
+        Err(Error::SnapshotWithoutLength { group, index: message.get_snapshot().get_metadata().index })
     }
-    Ok(())
+
+    /// Fails unless `received` bytes are the whole snapshot at `index`.
+    pub(in crate::raft) fn check(self, group: u64, index: u64, received: u64) -> Result<()> {
+        match self {
+            Length::Exactly(sent) if sent != received => {
+                Err(Error::SnapshotLength { group, index, sent, received })
+            }
+            Length::Exactly(_) | Length::CheckedByHost => Ok(()),
+        }
+    }
 }
 
 pub(in crate::raft) fn is(message: &Message, declared: Declared) -> bool {

@@ -102,13 +102,19 @@ impl FileWriter {
         if self.chunks == 0 && matches!(self.state, State::Open) { Some(&self.chunk) } else { None }
     }
 
+    /// Fails after a failed write, and in a process that did not open the log.
+    pub(crate) fn check_writable(&self) -> Result<(), Error> {
+        self.store.opener.check()?;
+        match &self.state {
+            State::Failed(e) => Err(e.clone()),
+            State::Open | State::Complete => Ok(()),
+        }
+    }
+
     /// Buffers as many bytes as fit into the current chunk (at least one, unless `bytes` is empty),
     /// and returns their number. Fails permanently after an error.
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<usize, Error> {
-        self.store.opener.check()?;
-        if let State::Failed(e) = &self.state {
-            return Err(e.clone());
-        }
+        self.check_writable()?;
         // A full chunk is written only when more data follows, because the last one is marked.
         if self.chunk.len() >= self.store.chunk
             && !bytes.is_empty()

@@ -260,3 +260,13 @@ pub fn store_commit(storage: &seawall::raft::GroupStorage, index: u64) -> seawal
     }
     Ok(())
 }
+
+/// The message of this snapshot, as a sender declares it that streams `len` bytes of data.
+pub fn streamed(snapshot: &Snapshot, len: usize) -> ::raft::eraftpb::Message {
+    let mut message = ::raft::eraftpb::Message::default();
+    message.set_msg_type(::raft::eraftpb::MessageType::MsgSnapshot);
+    message.mut_snapshot().set_metadata(snapshot.get_metadata().clone());
+    message.context = b"seawall: streamed"[..].into();
+    message.reject_hint = len as u64;
+    message
+}

@@ -40,6 +40,7 @@ use crate::raft::drivers::node::error::{NodeError, NodeResult};
 use crate::raft::drivers::node::member::Member;
 use crate::raft::drivers::node::trace;
 use crate::raft::drivers::ready_loop::snapshots::incoming::members_index;
+use crate::raft::store::codec::declaration::Length;
 use crate::raft::{Error, ReceivedSnapshot, Result, SnapshotPolicy, SnapshotReceiver, WriteBatch};
 
 impl Healing {
@@ -164,7 +165,8 @@ pub(super) fn learn_commit(member: &mut Member, at: Position, term: u64) {
 }
 
 fn store_inline(member: &Member, snapshot: &Snapshot) -> Result<ReceivedSnapshot> {
-    let mut receiver = SnapshotReceiver::begin_for_prefix(member.storage(), snapshot.get_metadata())?;
+    let length = Length::Exactly(snapshot.data.len() as u64);
+    let mut receiver = SnapshotReceiver::begin_for_prefix(member.storage(), snapshot.get_metadata(), length)?;
     receiver.take_all(snapshot.get_data())?;
     receiver.finish()
 }

@@ -163,19 +163,19 @@ fn send_snapshot(member: &mut Member, to: u64, at_least: u64) -> bool {
         );
         None
     });
-    let Some(mut snapshot) = found else { return false };
-    let Some(data) = member.storage().take_snapshot(to, snapshot.get_metadata()) else { return false };
+    let Some(snapshot) = found else { return false };
+    let mut message = message_to(member.raft(), to, MessageType::MsgSnapshot);
+    message.set_snapshot(snapshot);
+    let Some(data) = member.storage().take_snapshot(&mut message) else { return false };
     // A snapshot that is offered at the start of this log must reach the start of the peer's.
-    let meta = snapshot.mut_metadata();
+    let meta = message.mut_snapshot().mut_metadata();
     if meta.index < at_least {
         let Ok(term) = member.raft().raft_log.term(at_least) else { return false };
         meta.index = at_least;
         meta.term = term;
     }
-    let mut message = message_to(member.raft(), to, MessageType::MsgSnapshot);
     message.log_term = std::mem::take(&mut message.term);
     message.request_snapshot = at_least.max(1);
-    message.set_snapshot(snapshot);
     member.send_snapshot(message, data);
     true
 }

@@ -19,7 +19,7 @@ use std::task::Waker;
 use ::raft::eraftpb::{ConfState, Message, Snapshot, SnapshotMetadata};
 use parking_lot::Mutex;
 
-use crate::raft::store::codec::declaration;
+use crate::raft::store::codec::declaration::Length;
 use crate::raft::{
     GroupStorage, ReceivedSnapshot, Result, SnapshotData, SnapshotPolicy, SnapshotReceiver, SnapshotSource,
 };
@@ -194,7 +194,7 @@ pub struct SnapshotReceiving {
 
 pub(super) enum Destination {
     File(Box<SnapshotReceiver>),
-    Application(Box<dyn Write + Send>),
+    Application { writer: Box<dyn Write + Send>, group: u64, length: Length },
 }
 
 impl fmt::Debug for SnapshotReceiving {
@@ -221,16 +221,15 @@ impl SnapshotReceiving {
     /// `InvalidData` if the data has another length than the sender's, as after a broken
     /// connection; an error from the file or the writer. The snapshot is then discarded.
     pub fn finish(self) -> io::Result<()> {
-        declaration::check_length(&self.message, self.written)
-            .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
-        let SnapshotReceiving { message, to, inbox, .. } = self;
+        let SnapshotReceiving { message, to, written, inbox, .. } = self;
         let (received, content) = match to {
             Destination::File(receiver) => {
                 let received = receiver.finish()?;
                 let source = received.source()?;
                 (Some(received), Content::File(Box::new(source)))
             }
-            Destination::Application(mut writer) => {
+            Destination::Application { mut writer, group, length } => {
+                length.check(group, message.get_snapshot().get_metadata().index, written)?;
                 writer.flush()?;
                 (None, Content::Application)
             }
@@ -248,7 +247,7 @@ impl Write for SnapshotReceiving {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
         let n = match &mut self.to {
             Destination::File(receiver) => receiver.write(buf)?,
-            Destination::Application(writer) => writer.write(buf)?,
+            Destination::Application { writer, .. } => writer.write(buf)?,
         };
         self.written += n as u64;
         self.progress.fetch_add(1, Ordering::Relaxed);
@@ -258,7 +257,7 @@ impl Write for SnapshotReceiving {
     fn flush(&mut self) -> io::Result<()> {
         match &mut self.to {
             Destination::File(receiver) => receiver.flush(),
-            Destination::Application(writer) => writer.flush(),
+            Destination::Application { writer, .. } => writer.flush(),
         }
     }
 }

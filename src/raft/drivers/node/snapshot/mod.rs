@@ -37,6 +37,7 @@ use self::incoming::{Destination, SnapshotReceiving};
 use super::Node;
 use super::error::{NodeError, NodeResult};
 use super::healing::exchange_snapshots::is_peer_snapshot;
+use crate::raft::store::codec::declaration::Length;
 use crate::raft::{Error, GroupStorage, SnapshotPolicy, SnapshotReceiver, SnapshotSink};
 
 /// Saves one snapshot of the state machine, on any thread, because writing it must not delay ticks.
@@ -166,19 +167,17 @@ impl Node {
 
     /// Starts receiving a snapshot into a file beside the log. `message` is the `MsgSnapshot` from
     /// the sender's [`OutgoingSnapshot`](crate::raft::node::OutgoingSnapshot); the data is streamed
-    /// separately.
+    /// separately. With a durable state machine, the file is removed after the installation.
     ///
     /// # Errors
-    /// As [`Node::step`]; errors of the store.
-    /// [`Error::SnapshotsOnDemand`] in a group with a
-    /// durable state machine: use [`Node::receive_snapshot_into`].
+    /// As [`Node::step`] and [`GroupStorage::snapshot_receiver`].
     pub fn receive_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
-        self.check_incoming(&message)?;
+        let length = self.check_incoming(&message)?;
         let metadata = message.get_snapshot().get_metadata();
         let receiver = if is_peer_snapshot(&message) {
-            SnapshotReceiver::begin_for_prefix(self.storage(), metadata)
+            SnapshotReceiver::begin_for_prefix(self.storage(), metadata, length)
         } else {
-            self.storage().snapshot_receiver(metadata)
+            SnapshotReceiver::begin(self.storage(), metadata, length)
         };
         if let Err(Error::SnapshotOutOfDate { .. }) = receiver {
             // Raft answers any append below its commit index with that index. The sender would
@@ -202,33 +201,27 @@ impl Node {
         message: Message,
         writer: Box<dyn Write + Send>,
     ) -> NodeResult<SnapshotReceiving> {
-        self.check_incoming(&message)?;
+        let length = self.check_incoming(&message)?;
         if self.storage().snapshot_policy() == SnapshotPolicy::Kept {
             return Err(Error::SnapshotsAreKept { group: self.group() }.into());
         }
-        Ok(self.incoming.receiving(message, Destination::Application(writer)))
+        let destination = Destination::Application { writer, group: self.group(), length };
+        Ok(self.incoming.receiving(message, destination))
     }
 
-    /// Like [`Node::receive_snapshot_into`], with a file beside the log as the writer.
-    /// `IncomingSnapshot::reader` reads the file, which is removed after the installation.
-    ///
-    /// # Errors
-    /// As [`Node::step`]; errors of the store.
-    #[doc(hidden)]
-    pub fn stage_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
-        self.check_incoming(&message)?;
-        let receiver =
-            SnapshotReceiver::begin_unchecked(self.storage(), message.get_snapshot().get_metadata())?;
-        Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
-    }
-
-    /// Checks the message of a snapshot whose data is about to be received.
-    fn check_incoming(&mut self, message: &Message) -> NodeResult<()> {
+    /// Checks the message of a snapshot whose data is about to be received, and returns the length
+    /// of that data.
+    fn check_incoming(&mut self, message: &Message) -> NodeResult<Length> {
         self.check_message(message)?;
-        if message.get_msg_type() == MessageType::MsgSnapshot {
-            return Ok(());
+        let group = self.group();
+        let kind = message.get_msg_type();
+        if kind != MessageType::MsgSnapshot {
+            let why = "only a snapshot message can have its data streamed separately";
+            return Err(NodeError::Refused { group, from: message.from, kind, why });
         }
-        let why = "only a snapshot message can have its data streamed separately";
-        Err(NodeError::Refused { group: self.group(), from: message.from, kind: message.get_msg_type(), why })
+        match Length::of(group, message) {
+            Err(_) if self.member.config.is_hosted => Ok(Length::CheckedByHost),
+            declared => Ok(declared?),
+        }
     }
 }

@@ -41,15 +41,10 @@ impl fmt::Debug for OutgoingSnapshot {
 
 impl OutgoingSnapshot {
     pub(in crate::raft::drivers::node) fn new(
-        mut message: Message,
+        message: Message,
         data: SnapshotData,
         corrupt: Arc<AtomicU64>,
     ) -> Self {
-        if data.is_empty() {
-            declaration::declare(&mut message, Declared::Empty);
-        } else {
-            declaration::declare_stream(&mut message, data.len());
-        }
         OutgoingSnapshot { message, data, fails_if_dropped: true, corrupt }
     }
 

@@ -17,7 +17,6 @@ use super::snapshots::incoming::{self, Admitted};
 use super::snapshots::outgoing::note_delivery;
 use crate::groups::Position;
 use crate::raft::store::codec::conf_change::encode_change;
-use crate::raft::store::codec::declaration;
 use crate::raft::{Error, ReceivedSnapshot, SafeStorage};
 
 /// # Giving raft its input
@@ -51,7 +50,7 @@ impl ReadyLoop {
     ///
     /// # Errors
     /// A storage error that wraps [`Error::OtherSnapshot`] if `received` does not match the
-    /// message, or else a [`Refusal`], such as for a transfer that has ended early.
+    /// message, or else a [`Refusal`].
     pub fn step_snapshot(
         &mut self,
         raw: &mut RawNode<SafeStorage>,
@@ -61,12 +60,6 @@ impl ReadyLoop {
         let metadata = message.get_snapshot().get_metadata();
         let at = Position { index: metadata.index, term: metadata.term };
         received.check(Some(self.writer.storage().as_group()), at, metadata.get_conf_state())?;
-        if let Err(why) = declaration::check_length(&message, received.len()) {
-            let group = self.writer.storage().id();
-            let kind = message.get_msg_type();
-            let refusal = Refusal::InvalidMessage { group, from: message.from, kind, why };
-            return Err(StorageError::Other(Box::new(refusal)).into());
-        }
         match self
             .check_message(raw, &message)
             .and_then(|()| self.deliver_snapshot(raw, message, Some(received)))
@@ -202,7 +195,7 @@ impl ReadyLoop {
     pub(in crate::raft) fn check_has_data(&self, message: &Message, needed_from: u64) -> Result<(), Refusal> {
         let storage = self.writer.storage();
         let index = message.get_snapshot().get_metadata().index;
-        if index >= needed_from && incoming::lacks_data(storage, message) {
+        if index >= needed_from && incoming::lacks_data(message) {
             return Err(Refusal::SnapshotWithoutData { group: storage.id(), from: message.from, index });
         }
         Ok(())

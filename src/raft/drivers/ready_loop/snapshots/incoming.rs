@@ -26,18 +26,16 @@ pub(in crate::raft) struct Admitted {
 #[derive(Default)]
 pub(in crate::raft) struct Incoming {
     admitted: Option<Box<Admitted>>,
+    /// The file that a database is installing. Raft may accept a newer snapshot meanwhile.
+    in_database: Option<ReceivedSnapshot>,
     /// The job that writes the file of raft's pending snapshot.
     pub(in crate::raft) receiving: Option<PendingFile>,
 }
 
 /// Whether a snapshot's message has come without its data. Installing it would replace the state
 /// machine by an empty one.
-pub(in crate::raft) fn lacks_data(storage: &GroupStorage, message: &Message) -> bool {
-    if !message.get_snapshot().data.is_empty() || declaration::is(message, Declared::Empty) {
-        return false;
-    }
-    // A database that streams receives the data by itself.
-    !storage.shared().providers().streams(storage.id()) || storage.snapshot_policy() == SnapshotPolicy::Kept
+pub(in crate::raft) fn lacks_data(message: &Message) -> bool {
+    message.get_snapshot().data.is_empty() && !declaration::is(message, Declared::Empty)
 }
 
 /// The index of the state and the members in a snapshot's message. It is above the snapshot's own
@@ -71,6 +69,11 @@ impl Incoming {
     #[inline]
     pub(in crate::raft) fn received(&self, snapshot: &Snapshot) -> Option<&ReceivedSnapshot> {
         self.admitted(snapshot)?.received.as_ref()
+    }
+
+    /// Keeps the file of this snapshot readable until the log has installed one.
+    pub(in crate::raft) fn keep_for_database(&mut self, snapshot: &Snapshot) {
+        self.in_database = self.received(snapshot).cloned();
     }
 
     /// The index from which the members of `snapshot` hold.

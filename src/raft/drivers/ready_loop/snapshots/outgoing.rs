@@ -124,12 +124,8 @@ impl Outgoing {
                 None => has_its_data = false,
             }
         }
-        if message.get_snapshot().data.is_empty() {
-            if bytes == 0 && has_its_data {
-                declaration::declare(message, Declared::Empty);
-            } else {
-                declaration::declare_stream(message, bytes);
-            }
+        if bytes == 0 && has_its_data {
+            declaration::declare(message, Declared::Empty);
         }
         let is_view = bytes == SnapshotData::UNKNOWN_LENGTH;
         let timeout = raft.election_timeout() as u64;

@@ -78,7 +78,7 @@ impl GroupWrite<'_> {
         let group = self.writer.storage.id();
         let ready = match &self.content {
             Content::Ready(ready) => ready,
-            Content::Announcement(metadata) => return batch.announce_snapshot(group, metadata),
+            Content::Announcement(metadata) => return batch.announce(group, metadata),
         };
         if !ready.must_sync() {
             let Some(hard_state) = ready.hs() else { return Ok(()) };

@@ -217,6 +217,7 @@ impl ReadyWriter {
                 if let Some(pending) = raw.snap()
                     && self.install.announced(pending)
                 {
+                    self.incoming.keep_for_database(pending);
                     self.work.push_back(Work::Restore(pending.clone()));
                     self.work.push_back(Work::Checkpoint(pending.get_metadata().index));
                 }

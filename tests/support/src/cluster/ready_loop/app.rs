@@ -1,7 +1,6 @@
 //! The application under a `ReadyLoop`: a state machine and a network, which record what they are
 //! given for the checks.
 
-use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::sync::Arc;
 
@@ -22,8 +21,6 @@ pub struct App {
     storage: GroupStorage,
     read_faults: Arc<ReadFaults>,
     streams_snapshots: bool,
-    /// The snapshots that a database has received by itself, by index.
-    received: BTreeMap<u64, Vec<u8>>,
     /// The members for which a streamed snapshot was out of date before it was sent.
     unsent: Vec<u64>,
     /// Whether a restore has failed, so that the state must not be saved.
@@ -40,7 +37,6 @@ impl App {
             storage: storage.clone(),
             read_faults: Arc::clone(read_faults),
             streams_snapshots: false,
-            received: BTreeMap::new(),
             unsent: Vec::new(),
             is_broken: false,
             restores: 0,
@@ -86,10 +82,6 @@ impl App {
         std::mem::take(&mut self.unsent)
     }
 
-    pub fn receive(&mut self, index: u64, data: Vec<u8>) {
-        self.received.insert(index, data);
-    }
-
     /// Puts the data of a streamed snapshot into it.
     pub fn load(&self, snapshot: &mut Snapshot) {
         if !self.streams_snapshots || !snapshot.data.is_empty() {
@@ -100,10 +92,7 @@ impl App {
             self.storage.snapshot_source().ok()??.read_to_end(&mut data).ok()?;
             Some(data)
         };
-        let data = match self.is_database() {
-            true => self.received.get(&snapshot.get_metadata().index).cloned(),
-            false => self.read_faults.without(read_file),
-        };
+        let data = self.read_faults.without(read_file);
         #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
         snapshot.set_data(data.unwrap_or_default().into());
     }
@@ -114,9 +103,9 @@ impl App {
     pub fn send(&mut self, messages: Vec<Message>) {
         for message in messages {
             let mut envelope = Envelope::of(self.storage.id(), message);
-            let message = &envelope.message;
+            let message = &mut envelope.message;
             if self.streams_snapshots && message.get_msg_type() == MessageType::MsgSnapshot {
-                let data = self.storage.take_snapshot(message.to, message.get_snapshot().get_metadata());
+                let data = self.storage.take_snapshot(message);
                 envelope.streamed = data.and_then(|mut data| data.read_rest().ok());
                 if envelope.streamed.is_none() {
                     self.unsent.push(message.to);

@@ -395,14 +395,9 @@ impl LoopDriver {
     }
 
     fn step_streamed(&mut self, envelope: Envelope, data: Vec<u8>) -> Result<()> {
-        let Parts { raw, ready_loop, app } = self.member.parts();
+        let Parts { raw, ready_loop, .. } = self.member.parts();
         let message = envelope.message;
-        let metadata = message.get_snapshot().get_metadata();
-        if app.is_database() {
-            app.receive(metadata.index, data);
-            return self.step_message(message);
-        }
-        match raw.store().group().snapshot_receiver(metadata) {
+        match raw.store().group().snapshot_receiver(&message) {
             Err(Error::SnapshotOutOfDate { .. }) => self.step_message(message)?,
             receiver => {
                 let mut receiver = receiver?;
