@@ -5,5 +5,7 @@
 mod harness;
 mod lost_data;
 mod members;
+mod own_loop;
 mod search;
 mod snapshots;
+mod writes;

@@ -82,6 +82,7 @@ impl SafeStorage {
     ///
     /// # Errors
     /// [`Error::ConfStateBeyondCommit`] for an entry that raft has not handed out as committed;
+    /// [`Error::UnusableConfState`] on a new member whose leader has sent it no snapshot;
     /// otherwise as [`RaftLog::commit`](crate::raft::RaftLog::commit).
     pub fn apply_conf_change(raw: &mut RawNode<SafeStorage>, entry: &Entry) -> Result<Option<ConfState>> {
         if entry.get_entry_type() == EntryType::EntryNormal {
@@ -96,6 +97,12 @@ impl SafeStorage {
         }
         if entry.index == stored.conf_state_index {
             return Ok(Some(stored.conf_state));
+        }
+        // A joining member has received the log in place of a snapshot. It would apply only the
+        // later changes, and could conclude that it is the only voter.
+        if stored.conf_state.voters.is_empty() && entry.index > 1 {
+            let why = "it has joined without a snapshot, so it lacks the initial members";
+            return Err(Error::UnusableConfState { group: storage.id(), index: entry.index, why });
         }
         let Ok(members) = apply_change(raw, entry) else { return Ok(None) };
         let stage = |batch: &mut WriteBatch| batch.set_conf_state(storage.id(), entry.index, &members);

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use raft::eraftpb::{Entry, EntryType, Message};
+use raft::eraftpb::{Entry, EntryType, Message, Snapshot};
+use seawall::raft::GroupStorage;
 use seawall_test_support::node::{decode, encode};
 
 use super::Outcome;
@@ -59,6 +60,16 @@ impl App {
         self.commands = decode(data);
         self.applied = index;
         self.restores += 1;
+    }
+
+    /// The data of a streamed snapshot is in the group's file.
+    pub(super) fn restore_from(&mut self, storage: &GroupStorage, snapshot: &Snapshot) -> Outcome {
+        let mut data = snapshot.data.to_vec();
+        if data.is_empty() {
+            data = storage.snapshot_data()?.ok_or("the group has no snapshot")?.data.to_vec();
+        }
+        self.restore(snapshot.get_metadata().index, &data);
+        Ok(())
     }
 
     pub fn state(&self) -> Vec<u8> {

@@ -1,131 +1,88 @@
-//! A `RawNode` on the store. The numbers are the rules of `docs/embed/own-ready-handling.md`.
+//! A `RawNode` on the store, with the loop of `docs/embed/own-ready-handling.md`.
 
-use raft::eraftpb::{ConfChange, ConfChangeV2, ConfState, Entry, EntryType, MessageType};
-use raft::{Config, INVALID_ID, RawNode, SnapshotStatus, StateRole};
-use seawall::Flush;
-use seawall::raft::{GroupStorage, RaftLog, SafeStorage};
+use std::io::Write as _;
+
+use raft::eraftpb::{ConfState, Entry, Message, MessageType};
+use raft::{Config, RawNode, SnapshotStatus, StateRole};
+use seawall::raft::{GroupStorage, ReceivedSnapshot, SafeStorage};
 
 use super::{App, Driver, Input, Outcome, Pace, lists, logger};
 
 pub struct Bare {
     raw: RawNode<SafeStorage>,
-    storage: GroupStorage,
-    log: RaftLog,
-    /// Raft started with the changes up to this index.
-    conf_state_index: u64,
-    /// Whether the members have changed since the last checkpoint.
-    needs_checkpoint: bool,
+    /// A streamed snapshot that the next Ready may install.
+    received: Option<ReceivedSnapshot>,
 }
 
 impl Bare {
     pub fn start(config: &Config, storage: GroupStorage, app: &mut App) -> Outcome<Bare> {
-        // Rule 1.
-        let mut term = 0;
-        if let Some(snapshot) = storage.snapshot_data()? {
+        let snapshot = storage.snapshot_data()?.unwrap_or_default();
+        if !snapshot.is_empty() {
             app.restore(snapshot.get_metadata().index, &snapshot.data);
-            term = snapshot.get_metadata().term;
         }
-        let start = storage.start_from(app.applied, term)?;
-        assert!(start.conf_changes.is_empty(), "a checkpoint stores its members");
-        let config = Config { applied: start.applied, ..config.clone() };
-        let raw = RawNode::new(&config, SafeStorage::new(storage.clone()), &logger())?;
-        let conf_state_index = start.conf_state_index;
-        let needs_checkpoint = conf_state_index > start.applied;
-        Ok(Bare { raw, log: storage.log(), storage, conf_state_index, needs_checkpoint })
+        let raw = storage.start(config, &logger(), snapshot.get_metadata())?;
+        Ok(Bare { raw, received: None })
     }
 
-    /// Rule 2.
-    fn check(&self) -> Outcome {
-        match self.raw.store().error() {
-            Some(error) => Err(error.clone().into()),
-            None => Ok(()),
-        }
-    }
-
-    fn handle_ready(&mut self, app: &mut App) -> Outcome {
-        let group = self.storage.id();
+    fn handle_ready(&mut self, app: &mut App, pace: Pace) -> Outcome {
         let mut ready = self.raw.ready();
-        self.check()?;
-        // Rules 3, 4 and 14: no message leaves before the sync.
-        let mut batch = self.log.batch();
-        batch.ready(group, &ready)?;
-        self.log.commit(batch)?;
+        // The order of raft's examples is as valid as the manual's.
+        if pace == Pace::Little {
+            self.apply(app, ready.take_committed_entries())?;
+        }
+        SafeStorage::save_ready(&self.raw, &ready)?;
+        self.received = None;
         app.outbox.extend(ready.take_messages());
         app.outbox.extend(ready.take_persisted_messages());
         if !ready.snapshot().is_empty() {
-            app.restore(ready.snapshot().get_metadata().index, &ready.snapshot().data);
+            app.restore_from(self.raw.store().group(), ready.snapshot())?;
         }
         self.apply(app, ready.take_committed_entries())?;
 
-        let mut light = self.raw.advance_append(ready);
-        self.check()?;
-        // Rules 5, 10 and 14.
-        let mut batch = self.log.batch();
-        batch.light_ready(group, &light)?;
-        drop(self.log.submit_with(batch, Flush::WithNext)?);
-        if light.committed_entries().iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal) {
-            self.log.sync()?;
-        }
+        let mut light = self.raw.advance(ready);
+        SafeStorage::save_commit(&self.raw)?;
         app.outbox.extend(light.take_messages());
         self.apply(app, light.take_committed_entries())?;
-        self.raw.advance_apply_to(app.applied);
+        self.raw.advance_apply();
         Ok(())
     }
 
     fn apply(&mut self, app: &mut App, entries: Vec<Entry>) -> Outcome {
         for entry in entries {
             app.apply(&entry)?;
-            if entry.index <= self.conf_state_index {
-                continue;
-            }
-            let outcome = match entry.get_entry_type() {
-                EntryType::EntryNormal => continue,
-                EntryType::EntryConfChange => self.raw.apply_conf_change(&decode::<ConfChange>(&entry)?),
-                EntryType::EntryConfChangeV2 => self.raw.apply_conf_change(&decode::<ConfChangeV2>(&entry)?),
-            };
-            // Every member ignores a change that does not fit.
-            let Ok(members) = outcome else { continue };
-            // Rule 6.
-            let mut batch = self.log.batch();
-            batch.set_conf_state(self.storage.id(), entry.index, &members)?;
-            drop(self.log.submit_with(batch, Flush::WithNext)?);
-            self.needs_checkpoint = true;
-            app.is_removed = !lists(&members, app.id);
-            // Rule 7.
-            if self.is_leader() && !self.raw.raft.promotable() {
-                self.raw.raft.become_follower(self.raw.raft.term, INVALID_ID);
+            if let Some(members) = SafeStorage::apply_conf_change(&mut self.raw, &entry)? {
+                app.is_removed = !lists(&members, app.id);
+                self.raw.store().group().checkpoint(entry.index, &members, app.state(), 0)?;
             }
         }
         Ok(())
     }
 }
 
-fn decode<M: protobuf::Message + Default>(entry: &Entry) -> Outcome<M> {
-    let mut change = M::default();
-    change.merge_from_bytes(&entry.data)?;
-    Ok(change)
-}
-
 impl Driver for Bare {
     fn give(&mut self, input: Input) -> Outcome {
         match input {
             Input::Tick => _ = self.raw.tick(),
+            Input::Campaign if !self.raw.raft.promotable() => return Err("raft would panic".into()),
             Input::Campaign => self.raw.campaign()?,
             Input::Propose(command) => self.raw.propose(Vec::new(), command)?,
             Input::Change(change) => self.raw.propose_conf_change(Vec::new(), change)?,
             Input::Step(message) => self.raw.step(*message)?,
         }
-        self.check()
+        Ok(())
     }
 
-    fn run(&mut self, app: &mut App, _: Pace) -> Outcome {
+    fn receive(&mut self, message: Message, data: &[u8]) -> Outcome {
+        let mut receiver = self.raw.store().group().snapshot_receiver(&message)?;
+        receiver.write_all(data)?;
+        self.received = Some(receiver.finish()?);
+        Ok(self.raw.step(message)?)
+    }
+
+    fn run(&mut self, app: &mut App, pace: Pace) -> Outcome {
         let sent_before = app.outbox.len();
         while self.raw.has_ready() {
-            self.handle_ready(app)?;
-        }
-        // Rule 8.
-        if self.needs_checkpoint {
-            self.checkpoint(app, 0)?;
+            self.handle_ready(app, pace)?;
         }
         // Raft waits for the transport's report. If the message is lost, the next probe shows that.
         for message in &app.outbox[sent_before..] {
@@ -137,10 +94,10 @@ impl Driver for Bare {
     }
 
     fn checkpoint(&mut self, app: &App, keep: u64) -> Outcome {
-        // During a replay, raft has the members of a later entry.
-        if app.applied >= self.conf_state_index {
-            self.storage.checkpoint(app.applied, &self.members(), app.state(), keep)?;
-            self.needs_checkpoint &= keep > 0;
+        let storage = self.raw.store().group();
+        // During a replay, the stored members are those of a later entry.
+        if app.applied >= storage.recovered().conf_state_index {
+            storage.checkpoint(app.applied, &storage.conf_state(), app.state(), keep)?;
         }
         Ok(())
     }

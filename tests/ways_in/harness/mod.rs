@@ -112,6 +112,8 @@ pub enum Pace {
 trait Driver {
     /// An error is a refusal of the input.
     fn give(&mut self, input: Input) -> Outcome;
+    /// Takes a snapshot whose data is streamed beside its message. An error is a refusal.
+    fn receive(&mut self, message: Message, data: &[u8]) -> Outcome;
     /// The messages that precede a failure are sent too.
     fn run(&mut self, app: &mut App, pace: Pace) -> Outcome;
     /// Saves the state machine, and compacts the log up to `keep` entries before it.
@@ -150,6 +152,11 @@ impl Member {
         self.give(Input::Step(message.into()))
     }
 
+    /// Like [`Member::step`], for a snapshot whose data is streamed beside its message.
+    pub fn receive(&mut self, message: Message, data: &[u8]) -> Outcome {
+        self.driver.receive(message, data)
+    }
+
     /// Does all work. The messages are then in the application's outbox.
     pub fn run(&mut self) -> Outcome {
         self.run_at(Pace::All)
@@ -185,6 +192,6 @@ pub fn lists(members: &ConfState, id: u64) -> bool {
     members.voters.contains(&id) || members.learners.contains(&id) || members.voters_outgoing.contains(&id)
 }
 
-fn logger() -> slog::Logger {
+pub fn logger() -> slog::Logger {
     slog::Logger::root(slog::Discard, slog::o!())
 }

@@ -1,9 +1,10 @@
 //! A `Node`.
 
 use std::collections::VecDeque;
+use std::io::Write as _;
 use std::time::Duration;
 
-use raft::eraftpb::ConfState;
+use raft::eraftpb::{ConfState, Message};
 use seawall::raft::{Apply, GroupStorage, Node, NodeConfig, NodeError};
 
 use super::{App, Driver, Input, Outcome, Pace, Tuning};
@@ -50,6 +51,12 @@ impl Driver for OnNode {
             Input::Step(message) => self.node.step(*message)?,
         }
         Ok(())
+    }
+
+    fn receive(&mut self, message: Message, data: &[u8]) -> Outcome {
+        let mut receiving = self.node.receive_snapshot(message)?;
+        receiving.write_all(data)?;
+        Ok(receiving.finish()?)
     }
 
     fn run(&mut self, app: &mut App, pace: Pace) -> Outcome {

@@ -1,8 +1,9 @@
 //! A `ReadyLoop`, by `next` or by `run_all`.
 
 use std::error::Error;
+use std::io::Write as _;
 
-use raft::eraftpb::ConfState;
+use raft::eraftpb::{ConfState, Message};
 use raft::{Config, RawNode, StateRole};
 use seawall::raft::{ChangeOutcome, GroupFailure, GroupHandler, GroupStorage, ReadyLoop, SafeStorage, Work};
 
@@ -31,7 +32,7 @@ impl Loop {
                     }
                 }
             }
-            Work::Restore(snapshot) => app.restore(snapshot.get_metadata().index, &snapshot.data),
+            Work::Restore(snapshot) => app.restore_from(self.raw.store().group(), &snapshot)?,
             Work::Checkpoint(index) => self.ready_loop.checkpoint(&self.raw, index, app.state(), 0)?,
             Work::Reads(_) | Work::Leader(_) => {}
         }
@@ -80,6 +81,12 @@ impl Driver for Loop {
             Input::Step(message) => self.ready_loop.step(&mut self.raw, *message)?,
         }
         Ok(())
+    }
+
+    fn receive(&mut self, message: Message, data: &[u8]) -> Outcome {
+        let mut receiver = self.raw.store().group().snapshot_receiver(&message)?;
+        receiver.write_all(data)?;
+        Ok(self.ready_loop.step_snapshot(&mut self.raw, message, receiver.finish()?)?)
     }
 
     fn run(&mut self, app: &mut App, pace: Pace) -> Outcome {

@@ -10,6 +10,9 @@
 //! directory, and a disk image that a peer's message reveals. The member then starts with the
 //! default options, and its power fails while it starts and while it catches up. It must never vote
 //! twice in a term. Afterwards its mark must end, and every member must have every command.
+//!
+//! A bare `RawNode` must be refused instead. The member then follows the refusal's advice, and
+//! catches up under a `ReadyLoop`, while its peers keep their own loops.
 
 mod ways;
 
@@ -36,6 +39,7 @@ const ALL: [u64; 3] = [LEADER, VICTIM, LAGGING];
 
 struct Episode {
     way_in: WayIn,
+    victims_way_in: WayIn,
     rng: Rng,
     /// The victim's disk is here only after its loss.
     disks: BTreeMap<u64, SimDisk>,
@@ -61,6 +65,7 @@ impl Episode {
     fn new(way_in: WayIn, rng: Rng) -> Self {
         Episode {
             way_in,
+            victims_way_in: way_in,
             rng,
             disks: BTreeMap::new(),
             logs: BTreeMap::new(),
@@ -98,7 +103,8 @@ impl Episode {
             tuning.pre_vote = self.rng.below(2) == 0;
             tuning.max_message_size = 1 << (20 * self.rng.below(2));
         }
-        self.running.insert(id, Member::start(self.way_in, id, tuning, storage)?);
+        let way_in = if id == VICTIM { self.victims_way_in } else { self.way_in };
+        self.running.insert(id, Member::start(way_in, id, tuning, storage)?);
         Ok(())
     }
 
@@ -274,9 +280,27 @@ impl Episode {
         self.commit("with the victim in the majority");
     }
 
+    /// A member without members needs a snapshot, for which only a driver asks by itself.
+    fn checkpoint_for_joining_victim(&mut self) {
+        if self.initial_members.is_empty() {
+            for id in [LEADER, LAGGING] {
+                self.running.get_mut(&id).unwrap().checkpoint(0).unwrap();
+            }
+        }
+    }
+
     fn check_catching_up(&mut self, way: Way) {
         let lost = *self.committed.keys().last().unwrap();
         self.lost = Some(lost);
+        if self.way_in == WayIn::Bare {
+            let refused = self.start_victim(&self.disks[&VICTIM].clone()).unwrap_err();
+            let Some(Error::CannotStart { problem, .. }) = refused.downcast_ref() else {
+                panic!("{refused}")
+            };
+            assert_eq!(*problem, StartProblem::NeedsDriver);
+            self.victims_way_in = WayIn::Next;
+            self.checkpoint_for_joining_victim();
+        }
         if way == Way::PeersProof {
             self.restart_victim();
             self.give(VICTIM, Input::Step(self.heartbeats.last().unwrap().clone().into()));
@@ -316,9 +340,18 @@ impl Episode {
             request.set_msg_type(MessageType::MsgRequestVote);
             late.push(request);
         }
-        late.append(&mut self.heartbeats);
+        // Raft panics at a heartbeat beyond its log, which only a driver keeps from it.
+        if self.way_in != WayIn::Bare {
+            late.append(&mut self.heartbeats);
+        }
         self.committed.clear();
         self.start_new_peers();
+        if self.way_in == WayIn::Bare {
+            self.restart_victim();
+            self.cut_off = Some(VICTIM);
+            self.commit("before the victim joins");
+            self.checkpoint_for_joining_victim();
+        }
         self.cut_off = None;
         // These messages raise the victim's term, so the random events begin without them.
         let untouched = self.disks[&VICTIM].kill();
@@ -391,6 +424,10 @@ impl Victim for Episode {
 }
 
 fn run(way_in: WayIn, way: Way, rng: &mut Rng) {
+    if way == Way::PeersProof && way_in == WayIn::Bare {
+        // The store sees no message that the application passes to raft.
+        return;
+    }
     let mut episode = Episode::new(way_in, Rng::new(rng.draw()));
     let disk = lose(way, &mut episode, rng);
     episode.disks.insert(VICTIM, disk.clone());
@@ -426,6 +463,6 @@ fn a_member_that_lost_data_does_not_vote_until_it_has_caught_up() {
         let turn = cases.replace(cases.get() + 1) % WayIn::DRIVERS.len();
         let ways_in = sized(&WayIn::DRIVERS[turn..=turn], &WayIn::DRIVERS);
         let seed = rng.draw();
-        through(ways_in.iter().copied(), |way_in| run(way_in, way, &mut Rng::new(seed)));
+        through(ways_in.iter().copied().chain([WayIn::Bare]), |way_in| run(way_in, way, &mut Rng::new(seed)));
     });
 }
