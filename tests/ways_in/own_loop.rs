@@ -97,6 +97,20 @@ fn the_members_id_is_learned_from_a_ready() {
 }
 
 #[test]
+fn a_member_that_rejoins_does_not_vote_twice_in_a_term() {
+    let storage = new_group(&SimDisk::new(), SnapshotPolicy::Kept);
+    let vote_in = |storage: &GroupStorage, term| {
+        let ready = vote(&mut RawNode::new(&Config::new(2), storage.clone(), &logger()).unwrap(), term);
+        commit(storage, |batch| batch.ready(GROUP, &ready))
+    };
+    vote_in(&storage, 5).unwrap();
+    storage.log().remove_group(GROUP).unwrap();
+    let joining = storage.log().create_group(GROUP, ConfState::default()).unwrap();
+    assert_eq!(problem_of(vote_in(&joining, 5)), StartProblem::NeedsDriver);
+    vote_in(&joining, 6).unwrap();
+}
+
+#[test]
 fn a_group_has_one_raw_node() {
     let storage = new_group(&SimDisk::new(), SnapshotPolicy::Kept);
     let first = start(&storage, 1).unwrap();
@@ -176,19 +190,45 @@ fn store_ready(raw: &mut RawNode<SafeStorage>) -> Vec<Entry> {
     committed
 }
 
-/// The leader's messages leave before it applies the change.
-#[test]
-fn a_leader_syncs_the_commit_index_of_a_change() {
-    let disk = SimDisk::new();
-    let mut raw = start(&new_group(&disk, SnapshotPolicy::Kept), 1).unwrap();
+/// A leader that has committed the addition of a learner, and that entry.
+fn leader_with_change(disk: &SimDisk) -> (RawNode<SafeStorage>, Entry) {
+    let mut raw = start(&new_group(disk, SnapshotPolicy::Kept), 1).unwrap();
     raw.campaign().unwrap();
     store_ready(&mut raw);
     raw.step(message(MessageType::MsgRequestVoteResponse, 2, 1)).unwrap();
     raw.propose_conf_change(Vec::new(), change(3, AddLearnerNode)).unwrap();
     store_ready(&mut raw);
     raw.step(Message { index: 2, ..message(MessageType::MsgAppendResponse, 2, 1) }).unwrap();
-    assert_eq!(store_ready(&mut raw)[1].get_entry_type(), EntryType::EntryConfChangeV2);
-    assert_eq!(after_power_failure(&disk).hard_state().commit, 2);
+    let added = store_ready(&mut raw).remove(1);
+    (raw, added)
+}
+
+/// The leader's messages leave before it applies the change.
+#[test]
+fn a_leader_syncs_the_commit_index_of_a_change() {
+    let disk = SimDisk::new();
+    let (_raw, added) = leader_with_change(&disk);
+    assert_eq!(after_power_failure(&disk).hard_state().commit, added.index);
+}
+
+#[test]
+fn a_change_takes_effect_once_wherever_the_state_machine_restarts() {
+    let disk = SimDisk::new();
+    let (mut raw, added) = leader_with_change(&disk);
+    let learners = |storage: &GroupStorage| storage.conf_state().learners;
+    // A database has the change, and the log does not have its members.
+    let behind = after_power_failure(&disk);
+    let position = SnapshotMetadata { index: added.index, term: added.term, ..Default::default() };
+    let restarted = behind.start(&Config::new(1), &logger(), &position).unwrap();
+    assert!(restarted.raft.prs().get(3).is_some());
+    assert_eq!(learners(&behind), [3]);
+
+    // The log has the members, and a state machine in memory replays the change.
+    SafeStorage::apply_conf_change(&mut raw, &added).unwrap();
+    let ahead = after_power_failure(&disk);
+    assert_eq!(learners(&ahead), [3]);
+    let replayed = SafeStorage::apply_conf_change(&mut start(&ahead, 1).unwrap(), &added).unwrap();
+    assert_eq!(replayed, Some(ahead.conf_state()));
 }
 
 #[test]

@@ -17,6 +17,7 @@ use super::raft_shared::RaftShared;
 use super::snapshot::{Meta, NewFiles};
 use super::snapshot_receiver::ReceivedSnapshot;
 use super::state::{Fixed, ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
+use super::storage::GroupStorage;
 use super::validate_batch::{Extent, TermAt, View};
 use crate::groups::{self, KeyScope, Position, Purpose, ReserveUse};
 use crate::raft::error::{Error, Result, StartProblem};
@@ -178,6 +179,13 @@ impl WriteBatch {
             member_id::check_runs(group, contents, owner, member)?;
             stored_member(group, contents)
         })??;
+        if let Some(term) = member_id::term_of_vote(rd)
+            && let Some(stored) = self.shared.log().group(group)
+            && term <= GroupStorage::new(self.shared.clone(), stored).earlier_term(member)
+        {
+            // The member may have cast another vote in that term, in an earlier group with this id.
+            return Err(Error::CannotStart { group, problem: StartProblem::NeedsDriver });
+        }
         self.stage_ready(group, rd, received)?;
         // A commit index alone may have to use the reserve, which a key would prevent.
         if stored != Some(member) && rd.must_sync() {

@@ -1,8 +1,9 @@
 //! Binds each group to the id of its member, so that no other member starts on its votes and
 //! entries.
 //!
-//! **Invariant.** A group has a stored member id no later than its first vote or entry. It is in the group's key [`MEMBER_ID`]. A host has only its log's node id,
-//! so the key also tells the application's groups from the host's.
+//! **Invariant.** A group has a stored member id no later than its first vote or entry. That id is
+//! in the group's key [`MEMBER_ID`]. A host has only its log's node id, so the key also tells the
+//! application's groups from the host's.
 //!
 //! * A `RawNode` that the application has created itself shows its id only in its messages. The
 //!   batch that stores their Ready checks and stores the id.
@@ -90,6 +91,16 @@ pub(super) fn member_of(ready: &Ready) -> Option<u64> {
     };
     let mut messages = ready.persisted_messages().iter().chain(ready.messages());
     messages.find(|message| !is_forwarded(message)).map(|message| message.from)
+}
+
+/// The term in which a Ready's messages grant or request a vote.
+pub(super) fn term_of_vote(ready: &Ready) -> Option<u64> {
+    let is_vote = |message: &&Message| match message.get_msg_type() {
+        MessageType::MsgRequestVote => true,
+        MessageType::MsgRequestVoteResponse => !message.reject,
+        _ => false,
+    };
+    ready.persisted_messages().iter().filter(is_vote).map(|vote| vote.term).min()
 }
 
 pub(super) fn stage(batch: &mut groups::WriteBatch, group: u64, id: u64) -> groups::Result<()> {

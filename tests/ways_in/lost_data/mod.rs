@@ -459,10 +459,11 @@ fn run(way_in: WayIn, way: Way, rng: &mut Rng) {
 fn a_member_that_lost_data_does_not_vote_until_it_has_caught_up() {
     let cases = Cell::new(0);
     search(|way, rng| {
-        // At the quick size the drivers take turns, and the three seeds give each of them each way.
-        let turn = cases.replace(cases.get() + 1) % WayIn::DRIVERS.len();
-        let ways_in = sized(&WayIn::DRIVERS[turn..=turn], &WayIn::DRIVERS);
+        // At the quick size the ways in take turns, and the three seeds give each of them each way.
+        const TURNS: [&[WayIn]; 3] = [&[WayIn::Next], &[WayIn::RunAll], &[WayIn::Node, WayIn::Bare]];
+        let turn = cases.replace(cases.get() + 1) % TURNS.len();
+        let ways_in = sized(TURNS[turn], &WayIn::ALL);
         let seed = rng.draw();
-        through(ways_in.iter().copied().chain([WayIn::Bare]), |way_in| run(way_in, way, &mut Rng::new(seed)));
+        through(ways_in.iter().copied(), |way_in| run(way_in, way, &mut Rng::new(seed)));
     });
 }
