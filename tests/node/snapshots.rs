@@ -106,7 +106,7 @@ fn step_refuses_the_message_of_a_stream() {
     let snapshot = snapshot_for_3(&mut group);
     // A transport may drop the context, which declares the snapshot streamed.
     let mut undeclared = snapshot.message().clone();
-    undeclared.clear_context();
+    undeclared.context.clear();
     for message in [snapshot.message().clone(), undeclared] {
         let refusal = group.node(3).step(message).unwrap_err();
         assert!(refusal.to_string().contains("receive_snapshot"), "{refusal}");

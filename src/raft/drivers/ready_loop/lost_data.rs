@@ -308,7 +308,7 @@ pub(super) fn step_marked(
             let matched = if log.last_term() == m.term { log.last_index() } else { log.committed };
             m.commit = m.commit.min(matched);
             // Without the context, the response confirms no read.
-            m.clear_context();
+            m.context.clear();
         }
         _ => {}
     }

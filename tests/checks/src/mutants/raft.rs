@@ -63,7 +63,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("MarkedConfirmsRead", "a member that has lost data confirms a read of a deposed leader",
         &[at("raft_log", &["ready_loop::data_loss::a_restored_member_helps_a_deposed"])], &[
-        edit("src/raft/drivers/ready_loop/lost_data.rs", "m.clear_context()", "()"),
+        edit("src/raft/drivers/ready_loop/lost_data.rs", "m.context.clear()", "()"),
     ]),
     mutant("LeaderTrusted", "a restored member helps a deposed leader to commit",
         &[at("raft_log", &["ready_loop::data_loss::a_restored_member_helps_a_deposed"])], &[

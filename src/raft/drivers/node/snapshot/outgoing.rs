@@ -105,7 +105,7 @@ impl OutgoingSnapshot {
         if data.is_empty() {
             declaration::declare(&mut message, Declared::Empty);
         } else {
-            message.clear_context();
+            message.context.clear();
         }
         #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
         let data = data.into();
