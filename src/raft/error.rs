@@ -463,17 +463,21 @@ with_group_errors! {
             index: u64,
         },
 
-        /// [`GroupHandler::handle`](super::GroupHandler::handle) has failed to apply entries or to
-        /// restore a snapshot. The loop has stopped, because the state machine is incomplete.
+        /// The state machine has failed to apply entries or to restore a snapshot, in
+        /// [`ReadyLoop::apply`](super::ReadyLoop::apply) or in
+        /// [`GroupHandler::handle`](super::GroupHandler::handle). The loop has stopped.
         #[error(
-            "group {group}: the handler has failed to apply the work up to index {index}, so its state machine is \
-             incomplete. Fix the cause, and start the member again"
+            "group {group}: the state machine has failed to apply the work up to index {index}{}, so it is \
+             incomplete. Fix the cause, and start the member again. A state machine in memory must start empty",
+            cause.as_ref().map_or_default(|cause| format!(" ({cause})"))
         )]
         NotApplied {
             /// The group.
             group: u64,
             /// The index of the work's last entry, or of its snapshot.
             index: u64,
+            /// The state machine's error. Only the call of `apply` that has failed returns it.
+            cause: Option<std::sync::Arc<dyn std::error::Error + Send + Sync>>,
         },
 
         /// A [`ReadyLoop`](super::ReadyLoop) was given the `RawNode` of another group.

@@ -177,8 +177,8 @@ fn failed_state_machine() -> Vec<Met> {
     assert_eq!(ReadyLoop::run_all(&mut Failing, [&mut member], 0).len(), 1);
     vec![met(
         member.1.next(&mut member.0).unwrap_err(),
-        "group 7: the handler has failed to apply the work up to index 1, so its state machine is incomplete. \
-         Fix the cause, and start the member again",
+        "group 7: the state machine has failed to apply the work up to index 1, so it is incomplete. Fix the \
+         cause, and start the member again. A state machine in memory must start empty",
     )]
 }
 

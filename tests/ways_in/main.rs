@@ -2,6 +2,7 @@
 //! which runs through every [`WayIn`](harness::WayIn).
 #![cfg(feature = "raft")]
 
+mod failed_apply;
 mod harness;
 mod lost_data;
 mod members;

@@ -180,3 +180,12 @@ fn a_member_whose_owner_steps_raft_directly_learns_of_its_removal() {
     removed.run();
     assert_eq!(removed.ready_loop.applied(), 2);
 }
+
+#[test]
+fn a_change_of_the_members_is_no_command() {
+    let mut change = raft::eraftpb::Entry { index: 2, data: vec![1].into(), ..Default::default() };
+    change.set_entry_type(raft::eraftpb::EntryType::EntryConfChangeV2);
+    let command = raft::eraftpb::Entry { index: 3, data: vec![1].into(), ..Default::default() };
+    let work = Work::Apply(vec![Default::default(), change, command.clone()]);
+    assert!(work.commands().eq([&command]));
+}

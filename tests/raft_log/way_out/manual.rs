@@ -10,9 +10,13 @@ impl App {
         panic!("a member without input sends {messages:?}");
     }
 
-    fn apply(&mut self, _: &[Entry]) {}
+    fn apply(&mut self, _: &[Entry]) -> std::io::Result<()> {
+        Ok(())
+    }
 
-    fn restore(&mut self, _: &Snapshot) {}
+    fn restore(&mut self, _: &Snapshot) -> std::io::Result<()> {
+        Ok(())
+    }
 
     fn to_bytes(&self) -> Vec<u8> {
         self.0.clone()

@@ -25,18 +25,29 @@ impl Loop {
         match work {
             Work::Send(messages) => app.outbox.extend(messages),
             Work::Apply(entries) => {
-                for entry in entries.iter() {
-                    app.apply(entry)?;
+                self.apply(|| entries.iter().try_for_each(|entry| app.apply(entry)))?;
+                for entry in &entries {
                     if let Some(ChangeOutcome::Applied(members)) = self.ready_loop.change_outcome(entry) {
                         app.is_removed = !lists(&members, app.id);
                     }
                 }
             }
-            Work::Restore(snapshot) => app.restore_from(self.raw.store().group(), &snapshot)?,
+            Work::Restore(snapshot) => {
+                let storage = self.raw.store().group().clone();
+                self.apply(|| app.restore_from(&storage, &snapshot))?;
+            }
             Work::Checkpoint(index) => self.ready_loop.checkpoint(&self.raw, index, app.state(), 0)?,
             Work::Reads(_) | Work::Leader(_) => {}
         }
         Ok(())
+    }
+
+    /// `run_all` must stop the loop by itself.
+    fn apply(&mut self, change: impl FnOnce() -> Outcome) -> Outcome {
+        if self.way_in == WayIn::RunAll {
+            return change();
+        }
+        Ok(self.ready_loop.apply(|| change().map_err(|e| e.to_string()))?)
     }
 
     fn run_all(&mut self, app: &mut App) -> Outcome {

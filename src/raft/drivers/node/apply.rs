@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
-use ::raft::eraftpb::{Entry, EntryType};
+use ::raft::eraftpb::Entry;
 
 use super::snapshot::incoming::IncomingSnapshot;
+use crate::raft::drivers::ready_loop::work::commands_among;
 
 /// Work for the state machine. Apply it in order, then call
 /// [`Node::report_applied`](super::Node::report_applied).
@@ -37,14 +38,10 @@ impl Apply {
     /// [`Node::propose`](super::Node::propose). Use [`ProposalId::of`](super::ProposalId::of) to
     /// match an entry to its proposal and reply to the client.
     pub fn commands(&self) -> impl Iterator<Item = &Entry> {
-        let entries = match self {
-            Apply::Entries(entries) => entries.as_slice(),
-            Apply::Snapshot(_) => &[],
-        };
-        entries.iter().filter(|e| {
-            // Entries that raft appends itself have neither data nor context.
-            e.get_entry_type() == EntryType::EntryNormal && !(e.data.is_empty() && e.context.is_empty())
-        })
+        match self {
+            Apply::Entries(entries) => commands_among(entries),
+            Apply::Snapshot(_) => commands_among(&[]),
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use std::task::Poll;
 
 use ::raft::RawNode;
 
+use super::work::apply_or_stop;
 use super::writer::{Pace, Progress, batching};
 use super::{ReadyLoop, Work};
 use crate::Flush;
@@ -224,14 +225,6 @@ fn finish_round<H: GroupHandler>(active: &mut Active<impl DerefMut<Target = H::M
     active.state == State::Changed && writer.look_for_write(raw)
 }
 
-/// Stops a loop whose state machine has missed work. It would otherwise save that state, and send
-/// it to other members.
-#[cold]
-fn stop_unapplied(ready_loop: &mut ReadyLoop) {
-    let writer = &mut ready_loop.writer;
-    writer.fail(Error::NotApplied { group: writer.storage().id(), index: writer.applying.handed_out });
-}
-
 impl<H: GroupHandler> Run<'_, H> {
     /// Does the work that a member has without any further write.
     fn hand_out(&mut self, member: &mut H::Member, state: &mut State) {
@@ -264,7 +257,7 @@ impl<H: GroupHandler> Run<'_, H> {
             }
             Work::Send(_) => self.has_unflushed_messages = true,
             Work::Apply(_) | Work::Restore(_) => {
-                return self.handler.handle(member, work).inspect_err(|_| stop_unapplied(H::parts(member).0));
+                return apply_or_stop(member, |it| H::parts(it).0, |it| self.handler.handle(it, work));
             }
             Work::Reads(_) | Work::Leader(_) => {}
         }

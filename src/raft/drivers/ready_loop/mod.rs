@@ -25,7 +25,7 @@
 pub(super) mod start;
 
 pub(super) mod input;
-mod work;
+pub(super) mod work;
 
 mod checkpoint_requests;
 mod checkpoints;
@@ -72,6 +72,7 @@ pub use self::work::Work;
 ///    at. Call `tick` and the rest on the `RawNode`, except for `ready`, `advance` and
 ///    `apply_conf_change`, which you must not call.
 /// 3. After any input, call [`ReadyLoop::next`] until it returns `None`, and do each [`Work`].
+///    Change the state machine within [`ReadyLoop::apply`].
 /// 4. [`ReadyLoop::checkpoint`] answers a [`Work::Checkpoint`].
 ///
 /// | task | calls |

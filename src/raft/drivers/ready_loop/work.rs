@@ -1,16 +1,16 @@
 //! The work that a `ReadyLoop` hands to the application, and the calls that take it.
 
 use std::future::poll_fn;
+use std::mem::DropGuard;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use ::raft::eraftpb::{Entry, Message, Snapshot};
+use ::raft::eraftpb::{Entry, EntryType, Message, Snapshot};
 use ::raft::{RawNode, ReadState, SoftState};
 
 use super::ReadyLoop;
 use super::writer::{Pace, Progress, ReadyWriter};
-#[cfg(doc)]
-use crate::raft::Error;
-use crate::raft::{Result, SafeStorage};
+use crate::raft::{Error, Result, SafeStorage};
 
 /// One piece of work for the application. Do the pieces in the order in which a
 /// [`ReadyLoop`] returns them.
@@ -22,7 +22,8 @@ pub enum Work {
     /// Send these messages. Everything that they depend on is durable.
     Send(Vec<Message>),
 
-    /// Apply these committed entries. Each new leader commits an entry without data.
+    /// Apply these committed entries, within [`ReadyLoop::apply`]. They include each new leader's
+    /// empty entry and the configuration changes, which [`Work::commands`] leaves out.
     ///
     /// The loop has already passed each configuration change among them to raft, and has stored the
     /// result: do not call `RawNode::apply_conf_change`. Raft ignores a change that does not fit,
@@ -35,6 +36,7 @@ pub enum Work {
     /// Replace the whole state machine by this snapshot, which is the group's own after a restart,
     /// or else the leader's. If the group [streams](crate::raft::GroupStorage::stream_snapshots)
     /// its snapshots, this one has no data: read it from `GroupStorage::snapshot_source`.
+    /// Restore it within [`ReadyLoop::apply`].
     Restore(Snapshot),
 
     /// Make the state machine durable as of the entry at this index, which is the last one that was
@@ -53,6 +55,42 @@ pub enum Work {
     Leader(SoftState),
 }
 
+impl Work {
+    /// The entries of a [`Work::Apply`] that carry a command, that is, the data and context of a
+    /// proposal. Any other work has none.
+    pub fn commands(&self) -> impl Iterator<Item = &Entry> {
+        match self {
+            Work::Apply(entries) => commands_among(entries),
+            _ => commands_among(&[]),
+        }
+    }
+}
+
+pub(in crate::raft) fn commands_among(entries: &[Entry]) -> impl Iterator<Item = &Entry> {
+    entries.iter().filter(|entry| {
+        // Entries that raft appends itself have neither data nor context.
+        let is_empty = entry.data.is_empty() && entry.context.is_empty();
+        entry.get_entry_type() == EntryType::EntryNormal && !is_empty
+    })
+}
+
+/// Calls `change` on a member's state machine, and stops the member's loop if that fails or panics.
+/// The loop would otherwise save a state that lacks work, and send it to other members.
+#[inline]
+pub(super) fn apply_or_stop<M, T, E>(
+    member: &mut M,
+    loop_of: impl FnOnce(&mut M) -> &mut ReadyLoop,
+    change: impl FnOnce(&mut M) -> Result<T, E>,
+) -> Result<T, E> {
+    let mut member = DropGuard::new(member, |member| {
+        let ready_loop = loop_of(member);
+        ready_loop.writer.fail(ready_loop.not_applied(None));
+    });
+    let outcome = change(&mut member)?;
+    DropGuard::dismiss(member);
+    Ok(outcome)
+}
+
 /// # Taking work
 impl ReadyLoop {
     /// Returns the next piece of work, and waits for the disk when nothing else is left to do.
@@ -67,6 +105,30 @@ impl ReadyLoop {
             Progress::Made => Ok(Progress::Made),
             Progress::None => writer.wait_for_oldest(raw),
         })
+    }
+
+    /// Calls `change`, in which your state machine does a [`Work::Apply`] or a [`Work::Restore`].
+    ///
+    /// The loop does not hand out work twice. So if `change` fails or panics, the loop stops for
+    /// good: it hands out no later entry, and saves no snapshot of the incomplete state. Start the
+    /// member again, as `docs/recover/ready-loop-failed.md` describes.
+    ///
+    /// A command that every member rejects, such as an invalid request, is no failure.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`], with the error of `change` as its cause.
+    #[inline]
+    pub fn apply<T, E>(&mut self, change: impl FnOnce() -> Result<T, E>) -> Result<T>
+    where
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let outcome = apply_or_stop(self, |ready_loop| ready_loop, |_| change());
+        outcome.map_err(|cause| self.not_applied(Some(Arc::from(cause.into()))))
+    }
+
+    #[cold]
+    fn not_applied(&self, cause: Option<Arc<dyn std::error::Error + Send + Sync>>) -> Error {
+        Error::NotApplied { group: self.writer.storage().id(), index: self.writer.applying.handed_out, cause }
     }
 
     /// Like [`ReadyLoop::next`], but returns `None` instead of waiting for the disk, so raft can

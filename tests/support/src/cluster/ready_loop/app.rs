@@ -116,16 +116,17 @@ impl App {
         }
     }
 
-    pub fn apply(&mut self, entries: &[Entry]) {
+    pub fn apply(&mut self, entries: &[Entry]) -> std::io::Result<()> {
         entries.iter().for_each(|entry| self.state.machine.apply(entry));
         self.handout.items.push(Item::Entries(entries.to_vec()));
         // A database may sync at any time.
         if self.state.machine.hash.is_multiple_of(4) {
             self.sync();
         }
+        Ok(())
     }
 
-    pub fn restore(&mut self, snapshot: &Snapshot) {
+    pub fn restore(&mut self, snapshot: &Snapshot) -> std::io::Result<()> {
         self.restores += 1;
         let mut snapshot = snapshot.clone();
         self.load(&mut snapshot);
@@ -138,6 +139,7 @@ impl App {
         if self.state.machine.hash.is_multiple_of(2) {
             self.sync();
         }
+        Ok(())
     }
 
     #[allow(clippy::wrong_self_convention)] // the guide's name; here it also counts

@@ -23,8 +23,9 @@ impl Member {
     pub fn handle(&mut self, work: Work) -> Result<()> {
         match work {
             Work::Send(messages) => self.app.send(messages),
-            Work::Apply(entries) => self.app.apply(&entries),
-            Work::Restore(snapshot) => self.app.restore(&snapshot),
+            // If the state machine returns an error, `ready_loop.apply` stops the loop.
+            Work::Apply(entries) => self.ready_loop.apply(|| self.app.apply(&entries))?,
+            Work::Restore(snapshot) => self.ready_loop.apply(|| self.app.restore(&snapshot))?,
             Work::Checkpoint(index) => self.checkpoint(index)?,
             Work::Reads(_) | Work::Leader(_) => {} // for `read_index`, and to follow elections
         }
