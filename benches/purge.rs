@@ -80,7 +80,7 @@ struct Round {
 
 fn round(purge: bool, commits: usize) -> Round {
     let dir = tempfile::tempdir().unwrap();
-    let options = RaftOptions::new().first_start(true).wal(Options::new().segment_size(SEGMENT));
+    let options = RaftOptions::new().create_by_default().wal(Options::new().segment_size(SEGMENT));
     let options = if purge { options.purge_in_background(SEGMENT) } else { options };
     let log = options.open(dir.path()).unwrap();
     for id in 1..=LAGGARD {

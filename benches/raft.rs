@@ -30,7 +30,7 @@ fn new_log(groups: u64) -> (RaftLog, TempDir) {
 }
 
 fn open(dir: &TempDir) -> RaftLog {
-    RaftOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap()
+    RaftOptions::new().create_by_default().node_id(1).open(dir.path()).unwrap()
 }
 
 /// The entries of a group in one batch, starting at `first`.

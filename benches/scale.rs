@@ -95,7 +95,7 @@ fn long_log(bytes: u64, csv: &mut String) {
 }
 
 fn open(dir: &Path) -> RaftLog {
-    RaftOptions::new().first_start(true).node_id(1).open(dir).unwrap()
+    RaftOptions::new().create_by_default().node_id(1).open(dir).unwrap()
 }
 
 /// Opens the log three times; returns the median time, and the heap held by the last one.

@@ -105,7 +105,7 @@ fn use_streams(dir: &Path, keep: Keep, count: u64) -> Outcome {
 fn use_nodes(dir: &Path, options: &RaftOptions, config: impl Fn(NodeConfig) -> NodeConfig) -> Outcome {
     let mut nodes = Vec::new();
     for id in [1, 2] {
-        let log = options.clone().first_start(true).node_id(id).open(dir.join(id.to_string()))?;
+        let log = options.clone().create_by_default().node_id(id).open(dir.join(id.to_string()))?;
         nodes.push(Node::new(config(NodeConfig::new(id)), log.create_group(1, conf(&[1, 2]))?)?);
     }
     nodes[0].campaign()?;
@@ -137,7 +137,7 @@ fn use_ready_loops(dir: &Path, config: impl Fn(&mut Config), checkpoint_every: u
     for id in [1, 2] {
         let log = RaftOptions::new()
             .wal(small())
-            .first_start(true)
+            .create_by_default()
             .node_id(id)
             .open(dir.join(format!("loop-{id}")))?;
         let mut own = ReadyLoop::config(id);
@@ -230,7 +230,7 @@ fn try_group_options(failures: &Failures) {
         use_nodes(dir, &raft().snapshot_chunk(n), |config| config)
     });
     failures.try_each("node_id", &U64, |dir, id| {
-        let log = raft().first_start(true).node_id(id).open(dir)?;
+        let log = raft().create_by_default().node_id(id).open(dir)?;
         let mut node = Node::new(NodeConfig::new(id), log.create_group(id, conf(&[id]))?)?;
         node.campaign()?;
         drop(node.wait_durable()?);

@@ -78,7 +78,12 @@ struct Shape {
 /// Without mappings, every read is a disk call that can be counted.
 fn options(keys: &[u8]) -> RaftOptions {
     let wal = Options::new().segment_size(16 << 10).threads(false).mmap(false).encryption(with_keys(keys));
-    RaftOptions::new().first_start(true).node_id(1).wal(wal).snapshot_chunk(4096).max_relocated_size(u64::MAX)
+    RaftOptions::new()
+        .create_by_default()
+        .node_id(1)
+        .wal(wal)
+        .snapshot_chunk(4096)
+        .max_relocated_size(u64::MAX)
 }
 
 fn fill(costs: &mut Costs, log: &RaftLog, shape: Shape) {
@@ -286,7 +291,7 @@ fn a_purge_with_nothing_to_do_visits_no_key() {
 
 /// A log whose groups each have this many committed entries of `len` bytes.
 fn log_to_replay(dir: &Path, groups: u64, count: u64, len: usize) -> RaftLog {
-    let log = RaftOptions::new().first_start(true).node_id(1).open_on(METER.disk(dir)).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(1).open_on(METER.disk(dir)).unwrap();
     for group in 1..=groups {
         let mut batch = log.batch();
         batch.create_group(group, &conf(&[1])).unwrap();

@@ -75,7 +75,7 @@ impl SnapshotProvider for Huge {
 fn start(dir: &TempDir, id: u64) -> (RaftLog, Node) {
     let wal = Options::new().segment_size(4 << 20);
     let log = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(id)
         .wal(wal)
         .snapshots_on_demand(Arc::new(Huge(AtomicU64::new(0))))

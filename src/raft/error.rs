@@ -64,6 +64,20 @@ with_group_errors! {
             dir: PathBuf,
         },
 
+        /// A first start was declared, but the member has run before.
+        #[error(
+            "a first start was declared, but group {group} in {} has already voted or committed. Start this member \
+             without that declaration, such as a flag `--init`, which would let it run on an empty log if its volume \
+             were not mounted: pass no members to `RaftOptions::open_group`, or set `RaftOptions::first_start(false)`",
+            dir.display()
+        )]
+        NotFirstStart {
+            /// The log's directory.
+            dir: PathBuf,
+            /// A group that has voted or committed.
+            group: u64,
+        },
+
         /// An entry's term is lower than that of the entry before it.
         #[error(
             "group {group}: entry {index} has term {term}, but the one before it has {previous}. Terms must not \

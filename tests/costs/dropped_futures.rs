@@ -148,7 +148,8 @@ mod raft {
         let _alone = ALONE.lock();
         let dir = quick_dir();
         let (disk, gate) = gated(&dir);
-        let log = RaftOptions::new().first_start(true).node_id(1).wal(small_buffer()).open_on(disk).unwrap();
+        let log =
+            RaftOptions::new().create_by_default().node_id(1).wal(small_buffer()).open_on(disk).unwrap();
         drop(log.create_group(1, conf(&[1])).unwrap());
         let batch = || {
             let mut large = entry(1, 1);
@@ -194,7 +195,7 @@ mod raft {
         let _alone = ALONE.lock();
         let dir = quick_dir();
         let (disk, gate) = gated(&dir);
-        let log = RaftOptions::new().first_start(true).node_id(1).open_on(disk).unwrap();
+        let log = RaftOptions::new().create_by_default().node_id(1).open_on(disk).unwrap();
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let storage = log.create_group(1, conf(&[1])).unwrap();
         let (mut raw, mut ready_loop) = ReadyLoop::start(&Config::new(1), storage, &logger).unwrap();

@@ -138,7 +138,7 @@ fn the_forced_recoveries_of_many_groups_share_their_syncs() {
         let dir = quick_dir();
         let meter = Meter::default();
         let disk = meter.disk(dir.path());
-        let options = RaftOptions::new().first_start(true).node_id(1).wal(options(1 << 20));
+        let options = RaftOptions::new().create_by_default().node_id(1).wal(options(1 << 20));
         let log = options.clone().open_on(disk.clone()).unwrap();
         let mut batch = log.batch();
         let members = seawall_test_support::raft::conf(&[1, 2, 3]);

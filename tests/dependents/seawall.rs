@@ -9,7 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     entry.index = 1;
     entry.term = 1;
     entry.data = b"hello".to_vec().into();
-    let log = RaftOptions::new().first_start(true).open("log")?;
+    let log = RaftOptions::new().create_by_default().open("log")?;
     log.create_group(7, (vec![1], vec![]).into())?;
     let mut batch = log.batch();
     batch.append(7, &[entry.clone()])?;

@@ -554,7 +554,7 @@ mod raft {
     use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions, drive_all_async};
 
     fn open(disk: Arc<HangingDisk>) -> RaftLog {
-        let log = RaftOptions::new().first_start(true).node_id(1).wal(options()).open_on(disk).unwrap();
+        let log = RaftOptions::new().create_by_default().node_id(1).wal(options()).open_on(disk).unwrap();
         for group in 1..=2 {
             log.create_group(group, ConfState::from((vec![1], vec![]))).unwrap();
         }

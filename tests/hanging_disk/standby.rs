@@ -962,7 +962,7 @@ mod raft {
         // Background calls get ten times this timeout.
         let failover = Failover { after: AFTER / 10, back_after: Duration::ZERO };
         let pair = Arc::new(Pair::new(first, disk(&disks.second()), failover));
-        let log = RaftOptions::new().first_start(true).wal(Disks::options()).open_on(pair).unwrap();
+        let log = RaftOptions::new().create_by_default().wal(Disks::options()).open_on(pair).unwrap();
         let members = ConfState { voters: vec![1], ..ConfState::default() };
         let write = |group: u64, index: u64| {
             let mut batch = log.batch();

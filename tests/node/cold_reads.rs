@@ -57,7 +57,7 @@ impl ColdDisk {
         let inner = Arc::new(RealDisk::open_or_create(&self.dir.path().join(id.to_string())).unwrap());
         let disk = InterceptedDisk::wrap(inner, SlowReads(Arc::clone(&self.slow)));
         let options = Options::new().segment_size(1 << 20).mmap(false).threads(threads);
-        RaftOptions::new().first_start(true).node_id(id).wal(options).open_on(disk).unwrap()
+        RaftOptions::new().create_by_default().node_id(id).wal(options).open_on(disk).unwrap()
     }
 
     /// Makes reads from process 1's old segments slow.

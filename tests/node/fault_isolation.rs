@@ -18,7 +18,7 @@ const GROUP: u64 = 7;
 
 /// Without relocation, because [`flip`] must find the only copy of an entry.
 fn options() -> RaftOptions {
-    let options = RaftOptions::new().first_start(true).node_id(1).max_relocated_size(0);
+    let options = RaftOptions::new().create_by_default().node_id(1).max_relocated_size(0);
     options.wal(Options::new().segment_size(64 << 10))
 }
 

@@ -249,7 +249,7 @@ fn directory_of_other_node_is_refused() {
 
     let dir = tempfile::tempdir().unwrap();
     drop(open_log(1, dir.path(), &Default::default(), SMALL));
-    assert!(RaftOptions::new().first_start(true).node_id(2).open(dir.path()).is_err());
+    assert!(RaftOptions::new().create_by_default().node_id(2).open(dir.path()).is_err());
 }
 
 #[test]

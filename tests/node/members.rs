@@ -11,7 +11,7 @@ use seawall_test_support::raft::conf;
 
 fn start(id: u64, disk: &SimDisk) -> Node {
     let log = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(id)
         .wal(Options::new().threads(false))
         .open_on(Arc::new(disk.clone()))

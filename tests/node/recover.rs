@@ -267,7 +267,7 @@ fn recoveries_of_two_survivors_differ_in_term() {
 #[test]
 fn recoveries_of_identical_logs_differ_in_term() {
     let dir = TempDir::new().unwrap();
-    let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().open(dir.path()).unwrap();
     log.create_group(GROUP, conf(&[1, 2, 3, 4, 5], &[6])).unwrap();
     log.close().unwrap();
     let term = |node: u64, members: NewMembers| {
@@ -291,7 +291,7 @@ fn recoveries_of_identical_logs_differ_in_term() {
 #[test]
 fn recoveries_of_two_restores_of_one_backup_differ_in_term() {
     let dir = TempDir::new().unwrap();
-    let log = RaftOptions::new().first_start(true).open(dir.path().join("original")).unwrap();
+    let log = RaftOptions::new().create_by_default().open(dir.path().join("original")).unwrap();
     log.create_group(GROUP, conf(&[1, 2, 3], &[])).unwrap();
     log.backup(dir.path().join("first")).unwrap();
     log.backup(dir.path().join("second")).unwrap();
@@ -318,7 +318,7 @@ fn entry(index: u64, term: u64, change: Option<ConfChangeV2>) -> Entry {
 /// A replica of node 1 with these entries, the first of them committed.
 fn replica(conf: ConfState, entries: &[Entry]) -> TempDir {
     let dir = TempDir::new().unwrap();
-    let log = RaftOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(1).open(dir.path()).unwrap();
     log.create_group(GROUP, conf).unwrap();
     let mut hard = HardState::default();
     hard.term = 3;
@@ -465,7 +465,7 @@ fn unsafe_recovery_is_refused() {
     assert!(survey.replica(GROUP + 1).is_none());
     // A member that never got its first snapshot.
     let empty = TempDir::new().unwrap();
-    let log = RaftOptions::new().first_start(true).node_id(1).open(empty.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(1).open(empty.path()).unwrap();
     log.create_group(GROUP, ConfState::default()).unwrap();
     log.close().unwrap();
     let e =
@@ -496,7 +496,7 @@ fn unsafe_recovery_is_refused() {
 #[test]
 fn unpinned_directory_needs_node_id() {
     let dir = TempDir::new().unwrap();
-    let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().open(dir.path()).unwrap();
     log.create_group(GROUP, conf(&[1, 2, 3], &[])).unwrap();
     log.close().unwrap();
     let e = survey(dir.path()).replica(GROUP).unwrap().recovery(&NewMembers::voters([1])).unwrap_err();
@@ -515,7 +515,7 @@ fn every_refusal_is_actionable() {
     let of_dir = survey(dir.path());
     let refused = |members: NewMembers| of_dir.replica(GROUP).unwrap().recovery(&members).unwrap_err();
     let nobody = TempDir::new().unwrap();
-    let log = RaftOptions::new().first_start(true).open(nobody.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().open(nobody.path()).unwrap();
     log.create_group(GROUP, conf(&[1, 2, 3], &[])).unwrap();
     log.close().unwrap();
     let of_nobody = survey(nobody.path());

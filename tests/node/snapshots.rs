@@ -418,7 +418,7 @@ impl Service {
     fn open(&self) -> RaftLog {
         let provider = Provider { database: Arc::clone(&self.database), asked: Mutex::default() };
         RaftOptions::new()
-            .first_start(true)
+            .create_by_default()
             .node_id(self.id)
             .wal(Options::new().segment_size(SMALL))
             .snapshots_on_demand(Arc::new(provider))

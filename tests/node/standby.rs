@@ -19,7 +19,7 @@ fn run_with_stalled_disk(groups: u64, tick: Duration, has_standby: bool) -> (boo
     let (first, gate) = HangingDisk::new(disk("1"));
     let mut cluster = Cluster::new(groups, |id| {
         let failover = Failover { after: TICK, back_after: 10 * hangs };
-        let log = RaftOptions::new().first_start(true).node_id(id);
+        let log = RaftOptions::new().create_by_default().node_id(id);
         match id {
             1 if has_standby => {
                 let pair = Pair::new(Arc::clone(&first) as _, disk("standby"), failover);

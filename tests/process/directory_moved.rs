@@ -135,7 +135,8 @@ fn w14_snapshots_and_backups_follow_directory() {
     let dir = above.path().join("log");
     let old = above.path().join("log.old");
     let members = ConfState::from((vec![1], vec![]));
-    let open = |dir: &Path| RaftOptions::new().first_start(true).node_id(1).wal(options()).open(dir).unwrap();
+    let open =
+        |dir: &Path| RaftOptions::new().create_by_default().node_id(1).wal(options()).open(dir).unwrap();
     let log = open(&dir);
     let group = log.create_group(7, members.clone()).unwrap();
     std::fs::rename(&dir, &old).unwrap();

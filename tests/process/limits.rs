@@ -262,7 +262,7 @@ fn a_batch_of_checkpoints_needs_few_descriptors() {
         return;
     }
     let dir = seawall_test_support::gated_disk::quick_dir();
-    let log = RaftOptions::new().first_start(true).wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().wal(options()).open(dir.path()).unwrap();
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let mut batch = CheckpointBatch::new();
     for group in 1..=100 {

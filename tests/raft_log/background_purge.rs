@@ -252,7 +252,7 @@ fn damage(node: &Node, content: &[u8]) {
 #[test]
 fn relocation_uses_small_batches() {
     let wal = seawall::Options::new().segment_size(256 << 10).threads(false);
-    let node = Node::with(RaftOptions::new().first_start(true).node_id(1).wal(wal));
+    let node = Node::with(RaftOptions::new().create_by_default().node_id(1).wal(wal));
     (1..=2).for_each(|id| node.create(id));
     for _ in 0..150 {
         grow(&node, 1);

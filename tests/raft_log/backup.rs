@@ -193,7 +193,7 @@ fn full_target_is_cleaned_up() {
 
 #[test]
 fn declare_restored_includes_joining_members() {
-    let options = RaftOptions::new().first_start(true).node_id(1).wal(Options::new().threads(false));
+    let options = RaftOptions::new().create_by_default().node_id(1).wal(Options::new().threads(false));
     let log = options.open_on(Arc::new(SimDisk::new())).unwrap();
     for (group, voters) in [(1, &[1][..]), (2, &[1, 2, 3]), (3, &[])] {
         log.create_group(group, conf(voters)).unwrap();

@@ -17,7 +17,7 @@ use seawall_test_support::search;
 const SECRET: &[u8] = b"this is nobody's business";
 
 fn with(codec: Arc<dyn Codec>) -> RaftOptions {
-    RaftOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(64 << 10).codec(codec))
+    RaftOptions::new().create_by_default().node_id(1).wal(Options::new().segment_size(64 << 10).codec(codec))
 }
 
 fn secret_entry(index: u64, term: u64) -> Entry {
@@ -99,13 +99,13 @@ fn files_contain_no_plaintext() {
     assert!(!contains(node.dir.path(), SECRET));
     // Control: without a codec, the plaintext is in the files.
     let mut plain = Node::with(
-        RaftOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(64 << 10)),
+        RaftOptions::new().create_by_default().node_id(1).wal(Options::new().segment_size(64 << 10)),
     );
     fill(plain.log());
     plain.close();
     assert!(contains(plain.dir.path(), SECRET));
 
-    let without = RaftOptions::new().first_start(true).open(node.dir.path()).unwrap_err();
+    let without = RaftOptions::new().create_by_default().open(node.dir.path()).unwrap_err();
     assert!(matches!(&without, Error::Log(seawall::Error::UnknownCodec { .. })), "{without}");
     let other = with(xor(0x78)).open(node.dir.path()).unwrap_err();
     assert!(matches!(&other, Error::Log(seawall::Error::Undecodable { .. })), "{other}");
@@ -118,7 +118,7 @@ fn files_contain_no_plaintext() {
 fn codec_is_required_even_if_open_decodes_nothing() {
     let options = |codec| {
         let wal = Options::new().segment_size(64 << 10).threads(false);
-        RaftOptions::new().first_start(true).node_id(1).wal(match codec {
+        RaftOptions::new().create_by_default().node_id(1).wal(match codec {
             Some(key) => wal.codec(xor(key)),
             None => wal,
         })
@@ -195,7 +195,7 @@ fn relocation_reencodes_with_current_codec() {
     let dir = tempfile::tempdir().unwrap();
     fill(&with(xor(4)).open(dir.path()).unwrap());
     let wal = Options::new().segment_size(64 << 10).codec(Arc::clone(&second)).decode_with(xor(4));
-    let log = RaftOptions::new().first_start(true).node_id(1).wal(wal).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(1).wal(wal).open(dir.path()).unwrap();
     check(&log);
     churn(&log, 401, 80, 20);
     drop(log);
@@ -242,7 +242,7 @@ fn sized(segment: u64) -> Options {
 fn relocate_under(before: Options, entries_of_8: &[Entry], after: Options) -> (tempfile::TempDir, RaftLog) {
     let dir = tempfile::tempdir().unwrap();
     let open = |wal: &Options| {
-        RaftOptions::new().first_start(true).node_id(1).wal(wal.clone()).open(dir.path()).unwrap()
+        RaftOptions::new().create_by_default().node_id(1).wal(wal.clone()).open(dir.path()).unwrap()
     };
     let log = open(&before);
     for id in 7..=40 {
@@ -341,7 +341,7 @@ fn entry_above_the_default_limit_is_relocated_and_read() {
     let codec = Arc::new(seawall::Lz4);
     let open = |wal: Options| {
         RaftOptions::new()
-            .first_start(true)
+            .create_by_default()
             .node_id(1)
             .wal(wal.codec(codec.clone()))
             .open(dir.path())
@@ -370,7 +370,7 @@ fn entry_above_the_default_limit_is_relocated_and_read() {
 fn entry_larger_than_segment_blocks_purge() {
     let dir = tempfile::tempdir().unwrap();
     let open = |segment: u64| {
-        RaftOptions::new().first_start(true).node_id(1).wal(sized(segment)).open(dir.path()).unwrap()
+        RaftOptions::new().create_by_default().node_id(1).wal(sized(segment)).open(dir.path()).unwrap()
     };
     let log = open(64 << 10);
     for id in [7, 8] {

@@ -30,7 +30,7 @@ fn open(disk: &SimDisk) -> Result<RaftLog, Error> {
         .threads(false)
         .idle_marker(Duration::from_secs(3600));
     RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(1)
         .wal(wal)
         .snapshot_chunk(100)

@@ -22,7 +22,7 @@ fn open(disk: &SimDisk) -> Result<RaftLog> {
 
 fn options() -> RaftOptions {
     let wal = Options::new().segment_size(24 << 10).mmap(false).idle_marker(Duration::from_secs(3600));
-    RaftOptions::new().first_start(true).node_id(1).wal(wal).snapshot_chunk(1000)
+    RaftOptions::new().create_by_default().node_id(1).wal(wal).snapshot_chunk(1000)
 }
 
 /// The negative control: like [`open`], without one of the syncs.
@@ -344,7 +344,7 @@ fn tear_a_footer(wrap_disk: impl Fn(&SimDisk) -> Arc<dyn Disk>) -> (usize, Vec<S
     // start of the commit that writes the footer.
     let fill = |disk: &SimDisk| -> Result<u64> {
         let wal = Options::new().segment_size(64 << 10).mmap(false).threads(false);
-        let log = RaftOptions::new().first_start(true).node_id(1).wal(wal).open_on(wrap_disk(disk))?;
+        let log = RaftOptions::new().create_by_default().node_id(1).wal(wal).open_on(wrap_disk(disk))?;
         log.create_group(1, conf(&[1]))?;
         let mut next = 1;
         let mut before = 0;

@@ -23,7 +23,7 @@ fn check(value: &dyn Debug) {
 fn handles_print_neither_records_nor_keys() {
     let dir = tempfile::tempdir().unwrap();
     let options =
-        RaftOptions::new().first_start(true).wal(Options::new().segment_size(64 << 10).threads(false));
+        RaftOptions::new().create_by_default().wal(Options::new().segment_size(64 << 10).threads(false));
     let log = options.open(dir.path()).unwrap();
     let storage = log.create_group(7, conf(&[1])).unwrap();
     let wal = log.wal();

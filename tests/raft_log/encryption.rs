@@ -405,7 +405,7 @@ fn a_rotation_on_a_full_disk_loses_nothing_and_leaves_a_purge_possible() {
         let open = |keys| {
             let wal = full_disk::simulated().encryption(keys);
             RaftOptions::new()
-                .first_start(true)
+                .create_by_default()
                 .node_id(1)
                 .wal(wal)
                 .open_on(std::sync::Arc::new(disk.clone()))

@@ -28,6 +28,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     snapshots_to_save,
     groups_and_batches,
     wrong_directory,
+    repeated_first_start,
     interrupted_migration,
     directory_of_raft_engine,
     corrupt_snapshot,
@@ -86,6 +87,23 @@ fn reason(e: &Error) -> Option<String> {
 fn refused(call: impl Fn(&mut WriteBatch) -> Result<()>) -> Error {
     let node = seasoned();
     call(&mut node.log().batch()).unwrap_err()
+}
+
+fn repeated_first_start() -> Vec<Met> {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || RaftOptions::new().open_group(&dir, 7, Some(conf(&[1])));
+    let log = open().unwrap().log();
+    let mut batch = log.batch();
+    batch.set_hard_state(7, &hard(1, 1, 0)).unwrap();
+    log.commit(batch).unwrap();
+    log.close().unwrap();
+    vec![met_in(
+        dir.path(),
+        open().unwrap_err(),
+        "a first start was declared, but group 7 in DIR has already voted or committed. Start this member without \
+         that declaration, such as a flag `--init`, which would let it run on an empty log if its volume were not \
+         mounted: pass no members to `RaftOptions::open_group`, or set `RaftOptions::first_start(false)`",
+    )]
 }
 
 fn misused_ready_loops() -> Vec<Met> {
@@ -526,7 +544,7 @@ fn interrupted_migration() -> Vec<Met> {
 fn wrong_directory() -> Vec<Met> {
     let mut node = seasoned();
     let dir = node.dir.path().to_owned();
-    let locked = RaftOptions::new().first_start(true).open(&dir).unwrap_err();
+    let locked = RaftOptions::new().create_by_default().open(&dir).unwrap_err();
     node.close();
     let plain = tempfile::tempdir().unwrap();
     let undeclared = seawall::raft::RaftLog::open(plain.path()).unwrap_err();
@@ -541,7 +559,7 @@ fn wrong_directory() -> Vec<Met> {
         ),
         met_in(
             plain.path(),
-            RaftOptions::new().first_start(true).open(plain.path()).unwrap_err(),
+            RaftOptions::new().create_by_default().open(plain.path()).unwrap_err(),
             "DIR holds a log with records and no group: it is another program's; open it with `Wal`, or choose another \
              directory",
         ),
@@ -552,12 +570,12 @@ fn wrong_directory() -> Vec<Met> {
              is released once it has exited",
         ),
         met(
-            RaftOptions::new().first_start(true).node_id(0).open(&dir).unwrap_err(),
+            RaftOptions::new().create_by_default().node_id(0).open(&dir).unwrap_err(),
             "node id 0 is invalid: raft uses it for \"nobody\"; number the nodes from 1",
         ),
         met_in(
             &dir,
-            RaftOptions::new().first_start(true).node_id(2).open(&dir).unwrap_err(),
+            RaftOptions::new().create_by_default().node_id(2).open(&dir).unwrap_err(),
             "DIR belongs to owner 1, but was opened as owner 2. Check the directory and the identity \
              that the program was started with",
         ),
@@ -636,7 +654,7 @@ fn entry_too_large_to_reencrypt() -> Vec<Met> {
     log.close().unwrap();
     let wal = Options::new().segment_size(16 << 10).encryption(with_keys(&[1]));
     let refused =
-        RaftOptions::new().first_start(true).wal(wal).open(dir.path()).unwrap().reencrypt().unwrap_err();
+        RaftOptions::new().create_by_default().wal(wal).open(dir.path()).unwrap().reencrypt().unwrap_err();
     let Error::NotReencrypted { source, .. } = &refused else { panic!("{refused}") };
     let expected = format!(
         "group 7: entry 1 cannot be re-encrypted, and keeps its old key or its plain text. Reopen the log with \
@@ -674,7 +692,7 @@ fn failing_disk() -> Vec<Met> {
 }
 
 fn missing_codec() -> Vec<Met> {
-    let with = |wal: Options| RaftOptions::new().first_start(true).wal(wal.segment_size(SEGMENT));
+    let with = |wal: Options| RaftOptions::new().create_by_default().wal(wal.segment_size(SEGMENT));
     let mut node = Node::with(with(Options::new().codec(xor(1))));
     node.create(7);
     node.close();

@@ -1,5 +1,6 @@
 //! Only a declared first start creates a log, and only a group's own member starts on it.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::eraftpb::{Message, MessageType};
@@ -14,7 +15,7 @@ use seawall::raft::{
     slog,
 };
 use seawall_test_support::full_disk::{compact_and_purge, create, fill, grow, save, simulated};
-use seawall_test_support::raft::{conf, hard};
+use seawall_test_support::raft::{conf, entry, hard, snapshot};
 
 fn options() -> RaftOptions {
     RaftOptions::new().wal(simulated())
@@ -76,6 +77,36 @@ fn only_a_declared_first_start_creates_a_log() {
     declared.clone().open(&missing).unwrap().create_group(7, conf(&[1])).unwrap();
     assert_eq!(declared.open(&missing).unwrap().groups(), [7]);
     assert_eq!(RaftLog::open(&missing).unwrap().groups(), [7]);
+}
+
+#[test]
+fn only_a_vote_or_a_commit_ends_the_first_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let declared = [
+        RaftOptions::new().first_start(true),
+        RaftOptions::new().wal(Options::new().create_if_missing(true)),
+    ];
+    let log = declared[0].clone().open(&dir).unwrap();
+    log.create_group(7, conf(&[1, 2, 3])).unwrap();
+    log.create_group_behind(8, snapshot(5, 5, &[1, 2, 3]).get_metadata()).unwrap();
+    drop(log);
+
+    // This member commits an entry of a leader for which it has not voted.
+    let log = declared[0].clone().open(&dir).unwrap();
+    let mut batch = log.batch();
+    batch.append(7, &[entry(1, 1)]).unwrap();
+    batch.set_hard_state(7, &hard(1, 0, 1)).unwrap();
+    log.commit(batch).unwrap();
+    drop(log);
+    for options in declared {
+        assert_matches!(options.open(&dir), Err(Error::NotFirstStart { group: 7, .. }));
+    }
+    let open_group = |id| RaftOptions::new().open_group(&dir, id, Some(conf(&[1, 2, 3])));
+    assert_matches!(open_group(7), Err(Error::NotFirstStart { group: 7, .. }));
+
+    // A group that is added later has a first start of its own, which may be repeated.
+    open_group(9).unwrap();
+    open_group(9).unwrap();
 }
 
 #[test]

@@ -62,7 +62,7 @@ fn compact_with_both_disks_full() {
         let disks = [SimDisk::new(), SimDisk::new()];
         let [first, second] = disks.each_ref().map(|disk| Arc::new(disk.clone()) as Arc<dyn Disk>);
         let pair = Arc::new(Pair::new(first, second, Failover::NEVER));
-        let log = RaftOptions::new().first_start(true).node_id(1).wal(simulated()).open_on(pair).unwrap();
+        let log = RaftOptions::new().create_by_default().node_id(1).wal(simulated()).open_on(pair).unwrap();
         create(&log);
         (0..60).for_each(|n| grow(&log, 1 + n % GROUPS).unwrap());
         save(&log);

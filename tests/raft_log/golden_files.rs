@@ -67,7 +67,7 @@ fn disk(dir: &Path) -> Arc<dyn Disk> {
 fn other_options() -> RaftOptions {
     let wal = Options::new().segment_size(32 << 10);
     RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(1)
         .wal(codec::all().into_iter().fold(wal, Options::decode_with))
 }

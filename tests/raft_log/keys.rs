@@ -99,7 +99,7 @@ fn the_wal_below_groups_refuses_appends_releases_and_checkpoints() {
     use seawall::{Error, TrySubmitError};
 
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let raft = seawall::raft::RaftOptions::new().first_start(true).open(&dirs[0]).unwrap();
+    let raft = seawall::raft::RaftOptions::new().create_by_default().open(&dirs[0]).unwrap();
     raft.create_group(1, seawall_test_support::raft::conf(&[1])).unwrap();
     // Streams and openraft's store expose the `Wal` through their `GroupLog`.
     let groups = seawall::groups::GroupLog::open(&dirs[1]).unwrap();

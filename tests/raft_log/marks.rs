@@ -27,7 +27,7 @@ fn on(disk: &SimDisk) -> Arc<dyn Disk> {
 }
 
 fn open(disk: &SimDisk) -> RaftLog {
-    RaftOptions::new().first_start(true).node_id(1).wal(wal()).open_on(on(disk)).unwrap()
+    RaftOptions::new().create_by_default().node_id(1).wal(wal()).open_on(on(disk)).unwrap()
 }
 
 /// A log whose group has voted for node 3 in term 5, and whose last block has the entry `precious`.
@@ -119,7 +119,7 @@ fn a_rebuilt_superblock_marks_the_groups() {
 #[test]
 fn ten_thousand_groups_share_the_syncs_of_their_marks() {
     let options =
-        || RaftOptions::new().first_start(true).wal(Options::new().segment_size(4 << 20).threads(false));
+        || RaftOptions::new().create_by_default().wal(Options::new().segment_size(4 << 20).threads(false));
     let syncs_of_open = |groups: u64| {
         let log = options().open_on(on(&SimDisk::new())).unwrap();
         let mut batch = log.batch();

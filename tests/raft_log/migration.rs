@@ -104,7 +104,7 @@ fn an_unmounted_volume_is_not_taken_for_a_first_start() {
     std::fs::create_dir(&dir).unwrap();
     refuse();
     assert!(!dir.join("superblock").exists());
-    options().first_start(true).open(&dir).unwrap().create_group(7, conf(&[1])).unwrap();
+    options().create_by_default().open(&dir).unwrap().create_group(7, conf(&[1])).unwrap();
     refuse();
 
     std::fs::remove_dir_all(&dir).unwrap();
@@ -128,7 +128,7 @@ fn a_crash_of_either_disk_leaves_no_usable_partial_copy() {
             let _interrupted = old.migrate(&disks[0], &disks[1]);
             let style = [CrashStyle::LoseAll, CrashStyle::KeepAll][n % 2];
             let [new, old_dir] = disks.each_ref().map(|disk| disk.crash(style));
-            match options().first_start(true).open_on(Arc::new(new.clone())) {
+            match options().create_by_default().open_on(Arc::new(new.clone())) {
                 Err(Error::MigrationUnfinished { .. }) => unfinished += 1,
                 Ok(log) if log.groups().is_empty() => {}
                 usable => {
@@ -455,7 +455,7 @@ fn without_groups_and_without_a_record_no_log_is_created() {
     let refused = migrate().unwrap_err();
     assert!(matches!(refused, MigrationError::Storage(Error::NoLog { .. })), "{refused}");
     assert!(!mount_point.path().join("superblock").exists());
-    options().first_start(true).open(&mount_point).unwrap().create_group(7, conf(&[1])).unwrap();
+    options().create_by_default().open(&mount_point).unwrap().create_group(7, conf(&[1])).unwrap();
     assert_eq!(migrate().unwrap().groups(), [7]);
 }
 
@@ -466,7 +466,7 @@ fn no_log_is_created_beside_the_files_of_raft_engine_by_accident() {
         disk.put(name, vec![1; len]);
         disk
     };
-    let open = |disk: &SimDisk| options().first_start(true).open_on(Arc::new(disk.clone()));
+    let open = |disk: &SimDisk| options().create_by_default().open_on(Arc::new(disk.clone()));
     for name in ["0000000000000007.raftlog", "0000000000000001.rewrite"] {
         let disk = with(name, 100);
         assert!(matches!(open(&disk), Err(Error::RaftEngineDirectory { .. })));
@@ -479,7 +479,7 @@ fn no_log_is_created_beside_the_files_of_raft_engine_by_accident() {
         let disk = with(name, 100);
         drop(
             options()
-                .first_start(true)
+                .create_by_default()
                 .allow_raft_engine_files(true)
                 .open_on(Arc::new(disk.clone()))
                 .unwrap(),

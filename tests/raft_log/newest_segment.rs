@@ -18,7 +18,7 @@ fn three_entries(disk: &SimDisk) -> RaftLog {
 }
 
 fn try_open(disk: &SimDisk) -> Result<RaftLog, Error> {
-    RaftOptions::new().first_start(true).node_id(1).wal(options()).open_on(Arc::new(disk.clone()))
+    RaftOptions::new().create_by_default().node_id(1).wal(options()).open_on(Arc::new(disk.clone()))
 }
 
 #[track_caller]

@@ -111,7 +111,7 @@ impl Service {
             .threads(false)
             .idle_marker(Duration::from_secs(3600));
         let options = RaftOptions::new()
-            .first_start(true)
+            .create_by_default()
             .node_id(1)
             .wal(wal)
             .snapshots_on_demand(Arc::new(NoSnapshots));
@@ -295,7 +295,7 @@ fn sweep(order: Order) -> Tally {
 fn needs_completion(found: &SimDisk) -> bool {
     let machine = Machine::load(found).unwrap();
     let log = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .wal(Options::new().mmap(false).threads(false))
         .open_on(Arc::new(found.kill()));
     let group = log.ok().and_then(|log| log.group(GROUP));

@@ -16,7 +16,10 @@ use seawall::{LogView, Options};
 use seawall_test_support::watched_disk::WatchedDisk;
 
 fn options() -> RaftOptions {
-    RaftOptions::new().first_start(true).node_id(3).wal(Options::new().segment_size(32 << 10).threads(false))
+    RaftOptions::new()
+        .create_by_default()
+        .node_id(3)
+        .wal(Options::new().segment_size(32 << 10).threads(false))
 }
 
 /// Returns closed logs of one group, with and without a snapshot. Each comes with a disk wrapper

@@ -62,7 +62,7 @@ fn plain_log_is_unchanged() {
 fn log_with_missing_codec_is_unchanged() {
     let with_codec = |codec| {
         let wal = Options::new().segment_size(64 << 10).threads(false);
-        RaftOptions::new().first_start(true).node_id(1).wal(if codec { wal.codec(xor(3)) } else { wal })
+        RaftOptions::new().create_by_default().node_id(1).wal(if codec { wal.codec(xor(3)) } else { wal })
     };
     let disk = SimDisk::new();
     let log = with_codec(true).open_on(shared(&disk)).unwrap();

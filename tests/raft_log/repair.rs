@@ -31,7 +31,7 @@ fn wal() -> Options {
 }
 
 fn options() -> RaftOptions {
-    RaftOptions::new().first_start(true).node_id(1).wal(wal()).snapshot_chunk(100)
+    RaftOptions::new().create_by_default().node_id(1).wal(wal()).snapshot_chunk(100)
 }
 
 fn on(disk: &SimDisk) -> Arc<dyn Disk> {
@@ -772,7 +772,7 @@ fn with_corrupt_snapshot(disk: &SimDisk, options: &RaftOptions, group: u64) -> S
 #[test]
 fn a_later_drop_does_not_weaken_the_mark_of_an_earlier_one() {
     for (options, voters) in
-        [(RaftOptions::new().first_start(true).wal(wal()), &[1, 2, 3][..]), (options(), &[1])]
+        [(RaftOptions::new().create_by_default().wal(wal()), &[1, 2, 3][..]), (options(), &[1])]
     {
         let disk = with_corrupt_snapshot(&SimDisk::new(), &options, 2);
         DropPlan::of(&on(&disk), &options).unwrap().apply(None).unwrap();

@@ -27,7 +27,7 @@ fn settings() -> RaftOptions {
         .mmap(false)
         .threads(false)
         .idle_marker(Duration::from_secs(3600));
-    RaftOptions::new().first_start(true).node_id(1).wal(wal).snapshot_chunk(300)
+    RaftOptions::new().create_by_default().node_id(1).wal(wal).snapshot_chunk(300)
 }
 
 fn on(disk: &SimDisk) -> Arc<dyn Disk> {

@@ -38,7 +38,7 @@ fn check_healed(disk: &SimDisk, log: RaftLog, options: &Options) {
     assert!(log.wal().health().is_healthy() && !log.has_corrupt_segment());
     drop(log);
     let on = Arc::new(disk.clone()) as Arc<dyn Disk>;
-    let with = RaftOptions::new().first_start(true).wal(options.clone());
+    let with = RaftOptions::new().create_by_default().wal(options.clone());
     let report = seawall::raft::inspect::verify_on(&on, &with, |_| {}).unwrap();
     assert_eq!(report.verdict(), Verdict::Whole, "{report}");
     let log = open(disk, 1, options.clone());

@@ -68,7 +68,7 @@ fn the_thread_keeps_to_its_rate_and_stops_with_the_log() {
     let (sender, findings) = channel();
     let wal = Options::new().segment_size(64 << 10).observer(Arc::new(Findings(sender)));
     let options =
-        |rate| RaftOptions::new().first_start(true).wal(wal.clone()).scrub(rate, Duration::from_millis(1));
+        |rate| RaftOptions::new().create_by_default().wal(wal.clone()).scrub(rate, Duration::from_millis(1));
     assert!(options(0).open(dir.path()).is_err());
     // At one byte per second, only a thread that is interrupted lets the log close.
     let log = options(1).open(dir.path()).unwrap();

@@ -16,7 +16,7 @@ fn open(disk: &SimDisk) -> Result<RaftLog> {
     let wal = Options::new().segment_size(24 << 10).mmap(false).threads(false);
     let wal = wal.idle_marker(Duration::from_secs(3600));
     RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(1)
         .wal(wal)
         .snapshot_chunk(1000)

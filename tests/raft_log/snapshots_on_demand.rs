@@ -38,7 +38,7 @@ impl SnapshotProvider for Provider {
 
 fn open(dir: &Path, app: &Arc<Provider>) -> RaftLog {
     let provider = Arc::clone(app) as Arc<dyn SnapshotProvider>;
-    RaftOptions::new().first_start(true).node_id(1).snapshots_on_demand(provider).open(dir).unwrap()
+    RaftOptions::new().create_by_default().node_id(1).snapshots_on_demand(provider).open(dir).unwrap()
 }
 
 /// Group 7 with entries 1 to 20, committed, in term 2.
@@ -269,7 +269,7 @@ fn switching_snapshot_policy() {
     drop(group);
     log.close().unwrap();
     drop(log);
-    let log = RaftOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(1).open(dir.path()).unwrap();
     let group = log.group(7).unwrap();
     assert_eq!(group.snapshot_policy(), SnapshotPolicy::OnDemand);
     let mut batch = log.batch();

@@ -339,9 +339,9 @@ fn oversized_record_leaves_group_unchanged() {
 fn zero_valued_options() {
     let dir = tempfile::tempdir().unwrap();
     for (options, word) in [
-        (RaftOptions::new().first_start(true).purge_in_background(0), "purge_in_background is 0"),
-        (RaftOptions::new().first_start(true).group_limit(0), "group_limit is 0"),
-        (RaftOptions::new().first_start(true).snapshot_chunk(0), "snapshot_chunk is 0"),
+        (RaftOptions::new().create_by_default().purge_in_background(0), "purge_in_background is 0"),
+        (RaftOptions::new().create_by_default().group_limit(0), "group_limit is 0"),
+        (RaftOptions::new().create_by_default().snapshot_chunk(0), "snapshot_chunk is 0"),
     ] {
         let error = options.open(dir.path()).unwrap_err();
         assert!(error.to_string().contains(word), "{error}");
@@ -353,9 +353,9 @@ fn zero_valued_options() {
 fn zero_or_wrong_node_id() {
     let mut node = seasoned();
     node.close();
-    let zero = RaftOptions::new().first_start(true).node_id(0).open(node.dir.path()).unwrap_err();
+    let zero = RaftOptions::new().create_by_default().node_id(0).open(node.dir.path()).unwrap_err();
     assert!(matches!(zero, Error::InvalidNodeId));
-    let other = RaftOptions::new().first_start(true).node_id(2).open(node.dir.path()).unwrap_err();
+    let other = RaftOptions::new().create_by_default().node_id(2).open(node.dir.path()).unwrap_err();
     assert!(
         matches!(other, Error::Log(seawall::Error::OwnerMismatch { expected: 2, found: 1, .. })),
         "{other}"
@@ -369,11 +369,11 @@ fn first_node_id_claims_directory() {
     let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
     assert_eq!(log.node_id(), None);
     drop(log);
-    let log = RaftOptions::new().first_start(true).node_id(5).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(5).open(dir.path()).unwrap();
     assert_eq!(log.node_id(), Some(5));
     drop(log);
-    let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().open(dir.path()).unwrap();
     assert_eq!(log.node_id(), Some(5));
     drop(log);
-    RaftOptions::new().first_start(true).node_id(6).open(dir.path()).unwrap_err();
+    RaftOptions::new().create_by_default().node_id(6).open(dir.path()).unwrap_err();
 }

@@ -291,7 +291,7 @@ fn checkpoint_without_a_free_byte(kind: &str) -> Result<(), Failed> {
     let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
     // The log may leave XFS too little space for a new inode.
     std::fs::File::create(mounted.at.join("ballast"))?;
-    let log = RaftOptions::new().first_start(true).open(mounted.at.join("log"))?;
+    let log = RaftOptions::new().create_by_default().open(mounted.at.join("log"))?;
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let (mut raw, mut ready_loop) =
         ReadyLoop::start(&Config::new(1), log.create_group(1, conf(&[1]))?, &logger)?;
@@ -319,7 +319,7 @@ fn many_checkpoints(kind: &str) -> Result<(), Failed> {
     let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
     // With threads, the log would purge between the checkpoints, so that none is refused.
     let wal = Options::new().threads(false);
-    let log = RaftOptions::new().first_start(true).wal(wal).open(mounted.at.join("log"))?;
+    let log = RaftOptions::new().create_by_default().wal(wal).open(mounted.at.join("log"))?;
     let mut batch = log.batch();
     (0..GROUPS).try_for_each(|group| batch.create_group(group, &conf(&[1])))?;
     log.commit(batch)?;
@@ -353,7 +353,7 @@ fn many_checkpoints(kind: &str) -> Result<(), Failed> {
 fn groups_join_large_segments() -> Result<(), Failed> {
     let mounted = Mounted::new("tmpfs").ok_or("mounting failed, although it worked earlier")?;
     assert!(run("mount", &["-o", "remount,size=128m", mounted.at.to_str().ok_or("not UTF-8")?]));
-    let log = RaftOptions::new().first_start(true).open(mounted.at.join("log"))?;
+    let log = RaftOptions::new().create_by_default().open(mounted.at.join("log"))?;
     log.create_group(0, conf(&[1]))?;
     let append = |first: u64, count: u64| {
         let mut batch = log.batch();

@@ -52,7 +52,7 @@ pub fn run_child(kind: &str) -> ! {
             log.close().unwrap();
         }
         _ => {
-            let log = RaftOptions::new().first_start(true).wal(options).node_id(1).open(dir).unwrap();
+            let log = RaftOptions::new().create_by_default().wal(options).node_id(1).open(dir).unwrap();
             log.create_group(1, ConfState::from((vec![1], vec![]))).unwrap();
             let mut batch = log.batch();
             let mut entry = Entry::default();

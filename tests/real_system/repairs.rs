@@ -41,7 +41,7 @@ fn options() -> Options {
 }
 
 fn open(options: Options, dir: &Path) -> Result<RaftLog, Error> {
-    RaftOptions::new().first_start(true).wal(options).open(dir)
+    RaftOptions::new().create_by_default().wal(options).open(dir)
 }
 
 /// Writes a group with about seven segments of entries.
@@ -157,7 +157,7 @@ fn copy_in_little_space() -> Result<(), Failed> {
     let site = Site::new(&options)?;
     site.corrupt(|bytes| bytes[22_000] ^= 1)?;
     site.leave_for_root(SEGMENT + SEGMENT / 4)?;
-    let raft_options = RaftOptions::new().first_start(true).wal(options.clone());
+    let raft_options = RaftOptions::new().create_by_default().wal(options.clone());
     let plan = CopyPlan::of(&open_log(&site.dir())?, &site.other("peer")?, &raft_options)?;
     plan.apply(Some(&site.other("undo")?))?;
     site.check_whole(options)

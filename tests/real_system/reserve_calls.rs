@@ -32,8 +32,12 @@ pub fn trials() -> Vec<Trial> {
 pub fn run_child(job: &str) -> ! {
     let dir = std::env::var_os(DIR).unwrap();
     // Without threads, the reserve grows after each group, however busy the machine is.
-    let log =
-        RaftOptions::new().first_start(true).node_id(1).wal(Options::new().threads(false)).open(dir).unwrap();
+    let log = RaftOptions::new()
+        .create_by_default()
+        .node_id(1)
+        .wal(Options::new().threads(false))
+        .open(dir)
+        .unwrap();
     let append = |indexes: std::ops::Range<u64>| {
         let mut batch = log.batch();
         for index in indexes {

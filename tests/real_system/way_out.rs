@@ -58,7 +58,7 @@ fn volume(kind: &str, ballast: u64, free: u64) -> Result<Mounted, Failed> {
 }
 
 fn open(dir: &Path) -> seawall::raft::Result<RaftLog> {
-    RaftOptions::new().first_start(true).node_id(1).open(dir)
+    RaftOptions::new().create_by_default().node_id(1).open(dir)
 }
 
 fn last_index(log: &RaftLog) -> u64 {

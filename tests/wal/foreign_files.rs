@@ -251,7 +251,7 @@ fn w14_symlinked_snapshot_directory_is_refused() {
         elsewhere.path().join("0000000000000007-0000000000000001-0000000000000001-0000000000000001.snap");
     std::fs::write(&foreign, "another log's snapshot").unwrap();
     symlink(elsewhere.path(), &dir.path().join("snapshots"));
-    let error = seawall::raft::RaftOptions::new().first_start(true).open(dir.path()).unwrap_err();
+    let error = seawall::raft::RaftOptions::new().create_by_default().open(dir.path()).unwrap_err();
     assert!(error.to_string().contains("snapshots"), "{error}");
     assert!(foreign.exists());
 }

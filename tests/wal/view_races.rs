@@ -208,7 +208,7 @@ fn verify_during_raft_writes(passes: u64) {
 
     let dir = directory();
     let options = Options::new().segment_size(16 << 10).block_align(512);
-    let log = RaftOptions::new().first_start(true).node_id(1).wal(options).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(1).wal(options).open(dir.path()).unwrap();
     let members = ConfState::from((vec![1], vec![]));
     let groups = [1, 2, 3].map(|id| log.create_group(id, members.clone()).unwrap());
     let done = AtomicBool::new(false);

@@ -3,6 +3,7 @@
 #![cfg(feature = "raft")]
 
 mod failed_apply;
+mod first_start;
 mod harness;
 mod lost_data;
 mod members;

@@ -108,7 +108,7 @@ async fn three_members(options: Options, clients: u64, time: Duration) -> Fallib
     let mut replicas = Vec::new();
     for (id, listener) in (1..).zip(listeners) {
         let log = RaftOptions::new()
-            .first_start(true)
+            .create_by_default()
             .node_id(id)
             .wal(options.clone())
             .open(dir.path().join(id.to_string()))?;

@@ -27,7 +27,7 @@ const BURST: usize = 1000;
 
 fn in_reopened_log(groups: u64) -> usize {
     let dir = tempfile::tempdir().unwrap();
-    let open = || RaftOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap();
+    let open = || RaftOptions::new().create_by_default().node_id(1).open(dir.path()).unwrap();
     let log = open();
     for group in 1..=groups {
         log.create_group(group, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
@@ -35,7 +35,8 @@ fn in_reopened_log(groups: u64) -> usize {
     log.close().unwrap();
     drop(log);
     // A log with threads would allocate its next segment meanwhile.
-    let options = RaftOptions::new().first_start(true).node_id(1).wal(seawall::Options::new().threads(false));
+    let options =
+        RaftOptions::new().create_by_default().node_id(1).wal(seawall::Options::new().threads(false));
     let before = allocated();
     let _log = options.open(dir.path()).unwrap();
     allocated() - before
@@ -107,7 +108,7 @@ async fn in_three_replicas(groups: u64) -> usize {
     let mut hosts = Vec::new();
     for (id, tcp) in (1..).zip(listeners) {
         let log =
-            RaftOptions::new().first_start(true).node_id(id).open(dir.path().join(id.to_string())).unwrap();
+            RaftOptions::new().create_by_default().node_id(id).open(dir.path().join(id.to_string())).unwrap();
         hosts.push(options().transport(tcp).start(log, (1..).zip(addresses.clone())).await.unwrap());
     }
     let mut replicas = Vec::new();

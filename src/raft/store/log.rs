@@ -9,6 +9,7 @@ use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 use super::batch::WriteBatch;
 use super::codec::state_fields;
 use super::earlier_group::initial_state;
+use super::first_start::{check_group_is_unused, check_log_is_unused};
 use super::in_progress_file;
 use super::legacy_claims::mark_claimed_groups;
 use super::member_id::stored_member;
@@ -535,8 +536,8 @@ impl RaftOptions {
     /// [first start](RaftOptions::first_start).
     ///
     /// # Errors
-    /// [`Error::NoLog`] at any other start; [`Error::CannotStart`] if the node id is not that of a
-    /// group's member.
+    /// [`Error::NoLog`] at any other start; [`Error::NotFirstStart`] at a first start on a log that
+    /// has been used; [`Error::CannotStart`] if the node id is not that of a group's member.
     /// [`Error::InvalidNodeId`] for node 0. [`Error::Log`] with an error of the underlying log,
     /// such as `Locked`, `OwnerMismatch` or `Corruption`; `UnknownCodec` or `MissingKey` if the
     /// log's codec or one of its keys is not configured. [`Error::Incomplete`] when a group is
@@ -554,8 +555,8 @@ impl RaftOptions {
     /// Opens the log in this directory and returns one of its groups.
     ///
     /// Passing `initial_members` declares a [first start](RaftOptions::first_start): the log and
-    /// the group are created, unless they exist. At any other start, pass `None`, so that a missing
-    /// log or group is an error.
+    /// the group are created, unless they exist. That fails once this group has voted or committed.
+    /// At any other start, pass `None`, so that a missing log or group is an error.
     ///
     /// [`GroupStorage::log`] returns the log, with its other groups.
     ///
@@ -568,9 +569,14 @@ impl RaftOptions {
         group: u64,
         initial_members: Option<ConfState>,
     ) -> Result<GroupStorage> {
-        let log = self.first_start(initial_members.is_some()).open(dir)?;
+        // Only this group must be unused, because it may be added to a log whose others have run.
+        let log = self.create_by_default().first_start(initial_members.is_some()).open(dir)?;
         match (log.group(group), initial_members) {
-            (Some(storage), _) => Ok(storage),
+            (Some(storage), None) => Ok(storage),
+            (Some(storage), Some(_)) => {
+                check_group_is_unused(&storage)?;
+                Ok(storage)
+            }
             (None, Some(members)) => log.create_group(group, members),
             (None, None) => Err(Error::NoSuchGroup { group }),
         }
@@ -584,9 +590,13 @@ impl RaftOptions {
         if !self.allows_raft_engine_files() && holds_only_raft_engine(&*disk)? {
             return Err(Error::RaftEngineDirectory { dir: disk.path().to_owned() });
         }
+        let is_first_start = self.declares_first_start()?;
         let log = self.open_even_if_migrating(disk)?;
         if in_progress_file::is_set(&**log.wal().disk())? {
             return Err(Error::MigrationUnfinished { dir: log.wal().disk().path().to_owned() });
+        }
+        if is_first_start {
+            check_log_is_unused(&log)?;
         }
         Ok(log)
     }

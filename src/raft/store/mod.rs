@@ -38,6 +38,7 @@ pub(super) mod checkpoint;
 pub(super) mod codec;
 mod earlier_group;
 pub(super) mod entry_budget;
+mod first_start;
 pub(super) mod group_submit;
 pub(super) mod in_progress_file;
 pub(super) mod intact_reads;

@@ -18,6 +18,8 @@ pub(in crate::raft) const SNAPSHOT_CHUNK: u32 = 1 << 20;
 pub struct RaftOptions {
     node_id: Option<u64>,
     first_start: Option<bool>,
+    /// Whether the caller has its own protection against a missing log.
+    creates_by_default: bool,
     groups: GroupOptions,
     snapshot_chunk: u32,
     snapshots: SnapshotPolicy,
@@ -47,6 +49,7 @@ impl RaftOptions {
         RaftOptions {
             node_id: None,
             first_start: None,
+            creates_by_default: false,
             groups: GroupOptions::new(),
             snapshot_chunk: SNAPSHOT_CHUNK,
             snapshots: SnapshotPolicy::Kept,
@@ -68,9 +71,12 @@ impl RaftOptions {
     /// default the open fails with [`Error::NoLog`] instead, because a member that starts on an
     /// unmounted volume would vote without its earlier votes and entries.
     ///
-    /// Take the value from the operator, for example from a flag `--init`. An existing log is
-    /// opened as it is, so an interrupted first start can be repeated. This option sets
-    /// [`Options::create_if_missing`].
+    /// Take the value from the operator, for example from a flag `--init`. An interrupted first
+    /// start can be repeated. Once a group of the log has voted or committed, the open fails with
+    /// [`Error::NotFirstStart`], so that the flag cannot stay in a service's configuration. The
+    /// groups of a `seawall-replica` host do not count.
+    ///
+    /// Setting [`Options::create_if_missing`] is the same declaration.
     #[must_use]
     pub fn first_start(mut self, yes: bool) -> Self {
         self.first_start = Some(yes);
@@ -88,13 +94,18 @@ impl RaftOptions {
         self
     }
 
-    /// Makes [`RaftOptions::first_start`] the default, for a caller that has its own protection
-    /// against a missing log.
+    /// Creates a missing log at any start, unless [`RaftOptions::first_start`] is false. This is
+    /// for a caller that has its own protection against a missing log.
     #[doc(hidden)]
     #[must_use]
-    pub fn create_by_default(self) -> Self {
-        let below = self.groups.below().clone();
-        self.wal(below.create_by_default(true))
+    pub fn create_by_default(mut self) -> Self {
+        self.creates_by_default = true;
+        self
+    }
+
+    /// Whether the log is expected to be missing or unused.
+    pub(super) fn declares_first_start(&self) -> Result<bool> {
+        Ok(!self.creates_by_default && self.below()?.creates())
     }
 
     /// Like [`Options::disk`].
@@ -191,7 +202,7 @@ impl RaftOptions {
         below.has_snapshot_files = true;
         let below = match self.first_start {
             Some(yes) => below.create_if_missing(yes),
-            None => below.create_by_default(false),
+            None => below.create_by_default(self.creates_by_default),
         };
         match self.node_id {
             Some(0) => Err(Error::InvalidNodeId),

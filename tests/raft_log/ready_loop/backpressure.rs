@@ -54,7 +54,7 @@ impl Pair {
     fn new() -> Pair {
         let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
         let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
-        let log = RaftOptions::new().first_start(true).wal(wal).open_on(disk).unwrap();
+        let log = RaftOptions::new().create_by_default().wal(wal).open_on(disk).unwrap();
         let mut leader = Member::start(&Config::new(1), log.create_group(GROUP, conf(&[1, 2])).unwrap());
         let mut follower = Member::new(2, &conf(&[1, 2]));
         leader.saves_checkpoints = false;
@@ -184,7 +184,7 @@ fn a_ready_that_is_larger_than_a_batch_is_written_as_space_allows() {
 fn the_commit_index_of_an_entry_that_fills_a_batch_waits_without_blocking() {
     let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
     let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
-    let log = RaftOptions::new().first_start(true).wal(wal).open_on(disk).unwrap();
+    let log = RaftOptions::new().create_by_default().wal(wal).open_on(disk).unwrap();
     let mut follower = Member::on(2, &log, &conf(&[1, 2]));
     follower.step(append_after(0, &[entry(1, 1)], 1)).unwrap();
     follower.run();
@@ -269,7 +269,7 @@ fn the_waker_is_woken_when_new_members_are_durable() {
 fn with_postponed_key(disk: &SimDisk) -> (Member, RaftLog, Arc<Gate>) {
     let (hanging, gate) = HangingDisk::new(Arc::new(disk.clone()));
     let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
-    let log = RaftOptions::new().first_start(true).wal(wal).open_on(hanging).unwrap();
+    let log = RaftOptions::new().create_by_default().wal(wal).open_on(hanging).unwrap();
     let mut member = Member::on(2, &log, &conf(&[1, 2]));
     member.ready_loop.set_waker(&mut member.raw, &Waker::from(Arc::new(Wakes::default())));
     await_next_segment(&log);

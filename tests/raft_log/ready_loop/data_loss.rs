@@ -437,7 +437,8 @@ fn a_heartbeat_in_a_term_of_a_removed_group_proves_a_loss_only_of_another_member
 #[test]
 fn a_torn_write_that_resembles_a_flipped_bit_marks_nothing() {
     let disk = SimDisk::new();
-    let open = |disk: &SimDisk| RaftOptions::new().first_start(true).open_on(Arc::new(disk.clone())).unwrap();
+    let open =
+        |disk: &SimDisk| RaftOptions::new().create_by_default().open_on(Arc::new(disk.clone())).unwrap();
     let log = open(&disk);
     let mut member = Member::on(1, &log, &conf(&[1]));
     member.lead();

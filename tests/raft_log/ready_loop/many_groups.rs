@@ -17,7 +17,7 @@ const GROUPS: u64 = 200;
 
 fn open(disk: &SimDisk) -> RaftLog {
     RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .wal(Options::new().segment_size(4 << 20).threads(false))
         .open_on(Arc::new(disk.clone()))
         .unwrap()

@@ -27,7 +27,7 @@ const SEGMENT: u64 = 64 << 10;
 fn options(has_threads: bool) -> RaftOptions {
     // By default a burst leaves up to 16 spare files for a minute, which is the whole space bound.
     let wal = Options::new().segment_size(SEGMENT).spare_segments(2).threads(has_threads);
-    RaftOptions::new().first_start(true).wal(wal)
+    RaftOptions::new().create_by_default().wal(wal)
 }
 
 #[test]

@@ -106,7 +106,7 @@ impl Server {
 
 fn open(disk: Arc<dyn Disk>) -> RaftLog {
     let wal = Options::new().segment_size(4 << 20).idle_marker(Duration::from_secs(3600));
-    RaftOptions::new().first_start(true).wal(wal).open_on(disk).unwrap()
+    RaftOptions::new().create_by_default().wal(wal).open_on(disk).unwrap()
 }
 
 fn create(log: &RaftLog, count: u64, id: u64, members: &ConfState) -> Vec<Member> {

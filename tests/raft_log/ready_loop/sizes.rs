@@ -18,7 +18,7 @@ fn wal() -> Options {
 }
 
 fn open(disk: &SimDisk, wal: Options) -> RaftLog {
-    RaftOptions::new().first_start(true).wal(wal).open_on(Arc::new(disk.clone())).unwrap()
+    RaftOptions::new().create_by_default().wal(wal).open_on(Arc::new(disk.clone())).unwrap()
 }
 
 /// A leader and its follower, whose messages have no limit.

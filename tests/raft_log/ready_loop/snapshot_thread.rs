@@ -64,7 +64,7 @@ struct Episode {
 
 fn open(disk: Arc<dyn Disk>, has_threads: bool) -> RaftLog {
     let wal = Options::new().segment_size(64 << 10).threads(has_threads);
-    RaftOptions::new().first_start(true).wal(wal).open_on(disk).unwrap()
+    RaftOptions::new().create_by_default().wal(wal).open_on(disk).unwrap()
 }
 
 fn start(log: &RaftLog, position: usize) -> Member {

@@ -178,7 +178,7 @@ impl Members {
         policy: SnapshotPolicy,
         habits: Habits,
     ) -> Result<Members, Error> {
-        let mut options = RaftOptions::new().first_start(true).node_id(1).wal(wal);
+        let mut options = RaftOptions::new().create_by_default().node_id(1).wal(wal);
         if policy == SnapshotPolicy::OnDemand {
             options = options.snapshots_on_demand(Arc::new(NoSnapshots));
         }

@@ -77,7 +77,7 @@ impl Full {
         let before = Before::default();
         let wal = Options::new().segment_size(256 << 10).threads(false).mmap(false);
         let intercepted = InterceptedDisk::wrap(Arc::new(disk.clone()), before.clone());
-        let log = RaftOptions::new().first_start(true).wal(wal).open_on(intercepted).unwrap();
+        let log = RaftOptions::new().create_by_default().wal(wal).open_on(intercepted).unwrap();
         let mut batch = log.batch();
         (0..=groups).for_each(|group| batch.create_group(group, &conf(&[1])).unwrap());
         log.commit(batch).unwrap();

@@ -20,7 +20,7 @@ fn create(disk: &SimDisk, space: u64, groups: u64) -> RaftLog {
     disk.set_space(Some(space));
     let wal = Options::new().segment_size(256 << 10).threads(false).mmap(false);
     let log =
-        RaftOptions::new().first_start(true).node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+        RaftOptions::new().create_by_default().node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
     let mut batch = log.batch();
     (0..groups).for_each(|group| batch.create_group(group, &conf(&[1, 2])).unwrap());
     log.commit(batch).unwrap();
@@ -237,7 +237,7 @@ fn a_restart_between_any_two_final_writes_leaves_a_way_out() {
     disk.set_space(Some(1 << 20));
     let open = |disk: &SimDisk| {
         let wal = Options::new().segment_size(64 << 10).threads(false).mmap(false);
-        RaftOptions::new().first_start(true).node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap()
+        RaftOptions::new().create_by_default().node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap()
     };
     let mut log = open(&disk);
     log.create_group(0, conf(&[1, 2])).unwrap();

@@ -192,7 +192,7 @@ fn one_error_of_a_full_primary_does_not_leave_the_log_on_a_full_standby() {
 fn a_snapshot_gets_its_loan_on_the_primary_while_the_log_is_on_the_standby() {
     let disks = [small_disk(), small_disk()];
     let log = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(1)
         .wal(options())
         .open_on(pair(&disks[0], &disks[1]))

@@ -168,7 +168,7 @@ fn a_failed_standby_does_not_stand_in_for_the_reserve_of_the_primary() {
         let failover = Failover { after: Duration::ZERO, back_after: Duration::ZERO };
         let dirs = Pair::new(primary.subdir("a").unwrap(), standby, failover);
         let log =
-            RaftOptions::new().first_start(true).node_id(1).wal(options()).open_on(Arc::new(dirs)).unwrap();
+            RaftOptions::new().create_by_default().node_id(1).wal(options()).open_on(Arc::new(dirs)).unwrap();
         (0..=GROUPS).for_each(|group| drop(log.create_group(group, conf(&[1, 2])).unwrap()));
         (0..ENTRIES).for_each(|_| (1..=GROUPS).for_each(|group| append(&log, group)));
 

@@ -16,7 +16,7 @@ const LARGE: u64 = u64::MAX / 2;
 
 fn options() -> RaftOptions {
     RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(1)
         .wal(Options::new().segment_size(256 << 10).threads(false).mmap(false))
 }
@@ -283,7 +283,7 @@ fn a_neighbour_takes_the_rest_of_three_loans() {
 #[test]
 fn a_thousand_groups_fill_most_of_a_volume() {
     let growing =
-        RaftOptions::new().first_start(true).node_id(1).wal(Options::new().threads(false).mmap(false));
+        RaftOptions::new().create_by_default().node_id(1).wal(Options::new().threads(false).mmap(false));
     for (options, least) in [(options(), 19_000_000), (growing, 17_000_000)] {
         let disk = SimDisk::new();
         disk.set_space(Some(24 << 20));

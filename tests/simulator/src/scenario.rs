@@ -153,7 +153,7 @@ impl Scenario {
 
     /// The options of a tool that works on a stopped member's log.
     pub fn offline_options(&self, member: u64) -> RaftOptions {
-        RaftOptions::new().first_start(true).node_id(member).wal(self.wal_options(member).threads(false))
+        RaftOptions::new().create_by_default().node_id(member).wal(self.wal_options(member).threads(false))
     }
 
     pub fn host_options(&self, application_version: u32, cluster_name: &str) -> HostOptions {

@@ -16,7 +16,7 @@ pub fn options() -> Options {
 }
 
 pub fn open(disk: &SimDisk, id: u64, options: Options) -> RaftLog {
-    RaftOptions::new().first_start(true).node_id(id).wal(options).open_on(Arc::new(disk.clone())).unwrap()
+    RaftOptions::new().create_by_default().node_id(id).wal(options).open_on(Arc::new(disk.clone())).unwrap()
 }
 
 /// An entry whose data occurs nowhere else.

@@ -15,7 +15,7 @@ pub const GROUPS: u64 = 3;
 pub fn options(segment: u64) -> RaftOptions {
     let wal =
         Options::new().segment_size(segment).max_staged_size(16 << 10).idle_marker(Duration::from_secs(3600));
-    RaftOptions::new().first_start(true).node_id(1).wal(wal)
+    RaftOptions::new().create_by_default().node_id(1).wal(wal)
 }
 
 /// Options for the simulated disk. One thread does everything, so space usage is deterministic.
@@ -25,7 +25,7 @@ pub fn simulated() -> Options {
 }
 
 pub fn open(disk: &SimDisk) -> Result<RaftLog> {
-    RaftOptions::new().first_start(true).node_id(1).wal(simulated()).open_on(Arc::new(disk.clone()))
+    RaftOptions::new().create_by_default().node_id(1).wal(simulated()).open_on(Arc::new(disk.clone()))
 }
 
 pub fn is_full(e: &Error) -> bool {

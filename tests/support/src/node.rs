@@ -95,7 +95,7 @@ pub fn open_log(id: u64, dir: &Path, gate: &Arc<Gate>, segment: u64) -> RaftLog 
     let inner = Arc::new(RealDisk::open_or_create(dir).unwrap());
     let disk = InterceptedDisk::wrap(inner, Arc::clone(gate));
     let options = Options::new().segment_size(segment);
-    RaftOptions::new().first_start(true).node_id(id).wal(options).open_on(disk).unwrap()
+    RaftOptions::new().create_by_default().node_id(id).wal(options).open_on(disk).unwrap()
 }
 
 /// Opens a member's log, at each start.

@@ -107,16 +107,16 @@ impl SnapshotProvider for NoSnapshots {
 
 /// Opens the store for durable state machines, which build snapshots on demand.
 pub fn open_groups_on_demand(dir: &Path, groups: u64) -> Box<dyn Groups> {
-    open_with(RaftOptions::new().first_start(true).snapshots_on_demand(Arc::new(NoSnapshots)), dir, groups)
+    open_with(RaftOptions::new().create_by_default().snapshots_on_demand(Arc::new(NoSnapshots)), dir, groups)
 }
 
 pub fn open_groups(dir: &Path, groups: u64) -> Box<dyn Groups> {
-    open_with(RaftOptions::new().first_start(true), dir, groups)
+    open_with(RaftOptions::new().create_by_default(), dir, groups)
 }
 
 pub fn open_groups_compressing(dir: &Path, groups: u64) -> Box<dyn Groups> {
     open_with(
-        RaftOptions::new().first_start(true).wal(Options::new().compression(Compression::Always)),
+        RaftOptions::new().create_by_default().wal(Options::new().compression(Compression::Always)),
         dir,
         groups,
     )

@@ -76,7 +76,7 @@ impl Kind {
 }
 
 pub(crate) fn raft_options(wal: Options) -> RaftOptions {
-    RaftOptions::new().first_start(true).node_id(1).wal(wal)
+    RaftOptions::new().create_by_default().node_id(1).wal(wal)
 }
 
 /// A number that looks random.

@@ -74,7 +74,7 @@ fn uninterpreted_keys_are_carried_over() {
     let output = source.import(&[&KEYS[..], &["--log-keys-from", "0"]].concat());
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     assert!(text(&output).contains("group 7: key 0x626967 is left out"), "{}", text(&output));
-    let log = seawall::raft::RaftOptions::new().first_start(true).open(source.made()).unwrap();
+    let log = seawall::raft::RaftOptions::new().create_by_default().open(source.made()).unwrap();
     let keys = log.scan(7, .., ScanOrder::Ascending, usize::MAX).unwrap();
     assert_eq!((keys.len(), &keys[0].key[..], &keys[0].value[..]), (1, &b"peer/2"[..], &b"address"[..]));
     assert_eq!((log.groups(), log.get(KeyScope::Log, b"store").unwrap()), (vec![7], Some(b"17".to_vec())));
@@ -94,7 +94,7 @@ fn an_oversized_entry_is_imported_and_the_needed_options_are_printed() {
         assert!(text(output).contains("has 17825792 bytes, more than a log takes"), "{}", text(output));
     }
     // The existing entries can be read without those options.
-    let log = seawall::raft::RaftOptions::new().first_start(true).open(source.made()).unwrap();
+    let log = seawall::raft::RaftOptions::new().create_by_default().open(source.made()).unwrap();
     assert!(read(&log, 7) == [entry(1, 1), large, entry(3, 1)]);
 }
 

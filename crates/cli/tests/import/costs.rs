@@ -34,7 +34,7 @@ fn a_batch_of_many_groups_is_not_read_again_nor_synced_for_each_group() {
     let view = seawall::LogView::open(&made).unwrap();
     let blocks: u64 = view.segments().iter().map(|segment| segment.count().unwrap().0).sum();
     assert!(blocks < GROUPS / 4, "{blocks} blocks");
-    let log = seawall::raft::RaftOptions::new().first_start(true).open(made).unwrap();
+    let log = seawall::raft::RaftOptions::new().create_by_default().open(made).unwrap();
     for group in 1..=GROUPS {
         assert_eq!(read(&log, group), entries(1..=ENTRIES, 1));
     }

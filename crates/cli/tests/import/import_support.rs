@@ -144,7 +144,7 @@ impl Source {
     pub fn imported(&self, more: &[&str]) -> RaftLog {
         let output = self.import(more);
         assert_eq!(output.status.code(), Some(0), "{}", text(&output));
-        RaftOptions::new().first_start(true).open(self.made()).unwrap()
+        RaftOptions::new().create_by_default().open(self.made()).unwrap()
     }
 
     /// Expects a failure with this status and these fragments, and no leftover files.

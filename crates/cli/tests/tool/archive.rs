@@ -310,7 +310,7 @@ fn replaced_snapshots_are_retained_until_each_store_has_them_also_across_a_resta
     std::fs::write(dir.path().join(format!("snapshots/{0}-{0}-{0}-{0}.snap.tmp", "0".repeat(16))), b"half")
         .unwrap();
 
-    let log = seawall::raft::RaftOptions::new().first_start(true).node_id(3).open(dir.path()).unwrap();
+    let log = seawall::raft::RaftOptions::new().create_by_default().node_id(3).open(dir.path()).unwrap();
     log.purge().unwrap();
     save(&log, 0);
     assert_eq!(local(), before + 2);

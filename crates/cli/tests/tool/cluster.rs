@@ -126,7 +126,7 @@ impl Cluster {
         let dir = self.log_dir(id);
         std::fs::create_dir_all(&dir).unwrap();
         let options = options.admin(&self.endpoints[position]);
-        let log = RaftOptions::new().first_start(true).node_id(id).wal(wal.segment_size(1 << 20));
+        let log = RaftOptions::new().create_by_default().node_id(id).wal(wal.segment_size(1 << 20));
         let started = self.runtime_of(id).block_on(async {
             let host = options.start_in(dir, log, self.addresses.clone()).await.unwrap();
             let partitions = Partitions::start(&host, 1.., echo).await.unwrap();

@@ -106,7 +106,8 @@ impl Copies {
     fn add(&self, node: u64, wal: Options, write: impl FnOnce(&RaftLog)) {
         let original = TempDir::new().unwrap();
         let wal = wal.compression(seawall::Compression::Never);
-        let log = RaftOptions::new().first_start(true).node_id(node).wal(wal).open(original.path()).unwrap();
+        let log =
+            RaftOptions::new().create_by_default().node_id(node).wal(wal).open(original.path()).unwrap();
         write(&log);
         log.backup(self.path(&node.to_string())).unwrap();
     }
@@ -175,7 +176,7 @@ fn a_member_without_a_copy_is_a_loss() {
 fn copies_that_name_no_member_count_once_each_and_lose_their_own_keys() {
     let copies = Copies::new();
     for node in 1..=4 {
-        let log = RaftOptions::new().first_start(true).open(copies.path(&node.to_string())).unwrap();
+        let log = RaftOptions::new().create_by_default().open(copies.path(&node.to_string())).unwrap();
         create(&log, 1);
         append(&log, 1, &[1], 1);
         if node == 4 {

@@ -164,7 +164,7 @@ mod of_raft {
     /// Writes unapplied entries, in turn for each group. Returns the log's size in bytes.
     fn raft_log(dir: &Path) -> u64 {
         let wal = Options::new().segment_size(128 << 10).compression(seawall::Compression::Never);
-        let log = RaftOptions::new().first_start(true).node_id(1).wal(wal).open(dir).unwrap();
+        let log = RaftOptions::new().create_by_default().node_id(1).wal(wal).open(dir).unwrap();
         for group in (1..=GROUPS).chain([IDLE_GROUP]) {
             log.create_group(group, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
         }

@@ -73,7 +73,7 @@ fn open(node: u64, options: Options, dir: &Path) -> RaftLog {
     // Without marker blocks and failovers, the layout of the segments does not depend on timing.
     let never = Duration::from_secs(3600);
     let options = options.segment_size(32 << 10).idle_marker(never).failover_after(never);
-    RaftOptions::new().first_start(true).node_id(node).wal(options).open(dir).unwrap()
+    RaftOptions::new().create_by_default().node_id(node).wal(options).open(dir).unwrap()
 }
 
 fn fill(log: &RaftLog) {

@@ -353,7 +353,7 @@ fn detaching_a_lost_standby() {
 fn recovering_groups() {
     let node = |id: u64| {
         let dir = TempDir::new().unwrap();
-        let log = RaftOptions::new().first_start(true).node_id(id).open(dir.path()).unwrap();
+        let log = RaftOptions::new().create_by_default().node_id(id).open(dir.path()).unwrap();
         log.create_group(7, ConfState::from((vec![1, 2, 3, 4, 5], vec![]))).unwrap();
         log.close().unwrap();
         dir

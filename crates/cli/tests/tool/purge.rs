@@ -46,7 +46,7 @@ fn the_space_of_a_deleted_group_is_freed_and_the_others_keep_their_entries() {
     assert_eq!(again["segments_freed"], 0);
     assert!(seawall(&["verify", path]).status.success());
     let log = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(3)
         .wal(Options::new().segment_size(64 << 10))
         .open(path)
@@ -78,7 +78,7 @@ fn records_are_purged_only_once_they_are_archived() {
     let archive = TempDir::new().unwrap();
     let store = std::sync::Arc::new(seawall_archive::Directory::open(archive.path()).unwrap());
     let log = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(3)
         .wal(Options::new().segment_size(64 << 10))
         .open(path)
@@ -95,7 +95,7 @@ fn inspect_and_purge_agree_with_du() {
     let dir = after_a_deletion();
     let path = dir.path().to_str().unwrap();
     let log = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(3)
         .wal(Options::new().segment_size(64 << 10))
         .open(path)

@@ -212,7 +212,7 @@ fn a_restored_member_is_marked_whatever_its_codec_and_whoever_restores_it() {
         [(Options::new(), "1 Raft groups"), (Options::new().codec(xor(7)), "marked as restored")]
     {
         let above = TempDir::new().unwrap();
-        let options = RaftOptions::new().first_start(true).node_id(3).wal(wal);
+        let options = RaftOptions::new().create_by_default().node_id(3).wal(wal);
         let [log, archive, by_tool, by_library] =
             ["log", "archive", "by tool", "by library"].map(|name| above.path().join(name));
         member_with_own_record(&options, &log, &archive);
@@ -239,7 +239,7 @@ fn a_raft_log_is_recognized_without_its_snapshot_directory() {
         let above = TempDir::new().unwrap();
         let log = above.path().join("log");
         member_with_own_record(
-            &RaftOptions::new().first_start(true).node_id(3).wal(wal),
+            &RaftOptions::new().create_by_default().node_id(3).wal(wal),
             &log,
             &above.path().join("archive"),
         );
@@ -256,7 +256,7 @@ fn a_raft_log_is_recognized_without_its_snapshot_directory() {
 #[test]
 fn the_mark_survives_an_undone_recovery() {
     let above = TempDir::new().unwrap();
-    let options = RaftOptions::new().first_start(true).node_id(3);
+    let options = RaftOptions::new().create_by_default().node_id(3);
     let archive = above.path().join("archive");
     let dir = above.path().join("restored");
     member_with_own_record(&options, &above.path().join("log"), &archive);
@@ -286,8 +286,12 @@ fn a_restore_that_would_lack_a_snapshot_is_refused_whatever_the_codec() {
         let above = TempDir::new().unwrap();
         let [archive, copy] = ["archive", "copy"].map(|name| above.path().join(name).display().to_string());
         let store = Arc::new(Directory::open(&archive).unwrap());
-        let log =
-            RaftOptions::new().first_start(true).node_id(1).wal(wal).open(above.path().join("log")).unwrap();
+        let log = RaftOptions::new()
+            .create_by_default()
+            .node_id(1)
+            .wal(wal)
+            .open(above.path().join("log"))
+            .unwrap();
         let members = ConfState::from((vec![1], vec![]));
         let group = log.create_group(GROUP, members.clone()).unwrap();
         append(&log, 1..=3, 1);

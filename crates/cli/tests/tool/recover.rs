@@ -28,7 +28,7 @@ fn json(args: &[&str]) -> Value {
 /// term.
 fn node(id: u64, groups: &[(u64, &[u64])], last: u64, term: u64) -> TempDir {
     let dir = TempDir::new().unwrap();
-    let log = RaftOptions::new().first_start(true).node_id(id).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(id).open(dir.path()).unwrap();
     for (group, voters) in groups {
         log.create_group(*group, ConfState::from((voters.to_vec(), vec![]))).unwrap();
         let entries: Vec<Entry> = (1..=last)
@@ -194,7 +194,7 @@ fn a_group_is_recovered_although_another_is_corrupt_in_the_newest_segment() {
 fn recover_beside_a_corrupt_entry(index: u64) {
     let dir = TempDir::new().unwrap();
     let options =
-        RaftOptions::new().first_start(true).node_id(1).wal(seawall::Options::new().segment_size(64 << 10));
+        RaftOptions::new().create_by_default().node_id(1).wal(seawall::Options::new().segment_size(64 << 10));
     let log = options.clone().open(dir.path()).unwrap();
     for group in [1, 2] {
         log.create_group(group, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
@@ -344,7 +344,7 @@ fn a_group_that_cannot_be_migrated_does_not_stop_the_others() {
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
     assert!(text(&output).contains("`--group 1 --voters 1`"), "{}", text(&output));
     let is_recovered = |group| {
-        state_in(&RaftOptions::new().first_start(true).open(&one).unwrap(), group).forced_conf.is_some()
+        state_in(&RaftOptions::new().create_by_default().open(&one).unwrap(), group).forced_conf.is_some()
     };
     assert_eq!([1, 2, 3].map(is_recovered), [false, false, true]);
 }
@@ -363,7 +363,7 @@ fn a_migration_of_all_groups_leaves_those_with_a_registry() {
 fn a_migration_of_all_groups_promotes_no_learner() {
     let dirs = [1, 3].map(|id| node(id, &[(7, &[1, 2])], 6, 1));
     for dir in &dirs {
-        let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
+        let log = RaftOptions::new().create_by_default().open(dir.path()).unwrap();
         let mut batch = log.batch();
         batch.set_conf_state(7, 1, &ConfState::from((vec![1, 2], vec![3]))).unwrap();
         log.commit(batch).unwrap();
@@ -428,7 +428,7 @@ fn a_partial_recovery_is_reported_and_a_second_run_completes_it() {
 #[test]
 fn a_directory_that_names_no_node_is_given_one() {
     let dir = TempDir::new().unwrap();
-    let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().open(dir.path()).unwrap();
     log.create_group(7, ConfState::from((FIVE.to_vec(), vec![]))).unwrap();
     log.close().unwrap();
     let recover = |more: &[&str]| {

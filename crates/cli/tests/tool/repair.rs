@@ -159,7 +159,7 @@ fn an_intact_log_and_a_directory_without_a_log() {
 
 /// Two groups of thirty entries; the second commits each, and has snapshots at these indexes.
 fn raft_log(dir: &Path, wal: Options, snapshots: &[u64]) -> RaftLog {
-    let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(3).wal(wal).open(dir).unwrap();
     for group in [7, 8] {
         log.create_group(group, ConfState::from((vec![3], vec![]))).unwrap();
     }
@@ -219,7 +219,7 @@ fn truncate_and_undo(wal: Options) {
     }
     assert!(contents(dir.path()) == before);
     assert_eq!(seawall(&["repair", &at, "--cut", "--yes", "--accept-loss"]).status.code(), Some(0));
-    let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(3).wal(wal).open(dir.path()).unwrap();
     let last = |group| raft::Storage::last_index(&log.group(group).unwrap()).unwrap();
     assert_eq!((last(7), last(8)), (19, 19));
     log.close().unwrap();
@@ -269,7 +269,7 @@ fn a_group_left_incomplete_by_a_truncation_is_named() {
         assert!(said.contains("still incomplete in the Raft log"), "{said}");
         assert!(said.ends_with(&format!("run `seawall repair {at}`\n")), "{said}");
     }
-    let open = || RaftOptions::new().first_start(true).node_id(3).wal(options()).open(dir.path());
+    let open = || RaftOptions::new().create_by_default().node_id(3).wal(options()).open(dir.path());
     let refused = open().unwrap_err();
     assert!(matches!(refused, Error::Incomplete { .. }) && refused.to_string().contains("`seawall repair`"));
     let repaired = seawall(&["repair", &at, "--yes", "--accept-loss"]);
@@ -281,7 +281,7 @@ fn a_group_left_incomplete_by_a_truncation_is_named() {
 /// Three groups of two hundred entries, in several segments; 8 has a snapshot at 150 and keeps what
 /// follows it.
 fn three_groups(dir: &Path, wal: Options) -> RaftLog {
-    let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(3).wal(wal).open(dir).unwrap();
     for group in 7..=9 {
         log.create_group(group, ConfState::from((vec![3, group], vec![]))).unwrap();
     }
@@ -364,7 +364,7 @@ fn lose_entries_and_undo(wal: Options) {
     assert_eq!((&document["done"], &document["opens_as_it_is"]), (&true.into(), &true.into()));
     assert_eq!(document["groups"]["must_not_rejoin"], true);
     assert_eq!(seawall(&["verify", &at]).status.code(), Some(0));
-    let log = RaftOptions::new().first_start(true).node_id(3).wal(wal).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(3).wal(wal).open(dir.path()).unwrap();
     assert!([8, 9].map(|group| all_of(&log, group)) == kept);
     log.close().unwrap();
     drop(log);
@@ -382,7 +382,7 @@ fn a_group_without_its_snapshot_can_be_dropped() {
     let snapshots = dir.path().join("snapshots");
     let file = std::fs::read_dir(&snapshots).unwrap().next().unwrap().unwrap().path();
     std::fs::remove_file(file).unwrap();
-    let log = RaftOptions::new().first_start(true).node_id(3).wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(3).wal(options()).open(dir.path()).unwrap();
     assert!(log.group(8).unwrap().snapshot_data().is_err());
     log.close().unwrap();
     drop(log);
@@ -393,7 +393,7 @@ fn a_group_without_its_snapshot_can_be_dropped() {
     {
         assert!(text(&output).contains(word), "{word}: {}", text(&output));
     }
-    let log = RaftOptions::new().first_start(true).node_id(3).wal(options()).open(dir.path()).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(3).wal(options()).open(dir.path()).unwrap();
     assert_eq!(log.groups(), [7, 9]);
 }
 
@@ -416,7 +416,7 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     std::fs::remove_file(dir.path().join("superblock")).unwrap();
     let before = contents(dir.path());
     let refused = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(3)
         .wal(options())
         .open(dir.path())
@@ -447,7 +447,8 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     let done: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&done["superblock"]["owner"], &done["written"]), (&3.into(), &"superblock".into()));
     assert_eq!(seawall(&["verify", &at]).status.code(), Some(0));
-    let other = RaftOptions::new().first_start(true).node_id(4).wal(options()).open(dir.path()).unwrap_err();
+    let other =
+        RaftOptions::new().create_by_default().node_id(4).wal(options()).open(dir.path()).unwrap_err();
     assert!(matches!(other, Error::Log(seawall::Error::OwnerMismatch { found: 3, .. })), "{other}");
     let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
     assert_eq!(log.unmark(|_| true).unwrap(), [7]);

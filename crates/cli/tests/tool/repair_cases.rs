@@ -31,7 +31,7 @@ impl Site {
     }
 
     fn open(&self) -> RaftLog {
-        RaftOptions::new().first_start(true).open(self.path("ours")).unwrap()
+        RaftOptions::new().create_by_default().open(self.path("ours")).unwrap()
     }
 
     #[track_caller]
@@ -145,7 +145,7 @@ fn padding_and_the_head_of_a_footer_are_repaired_without_a_source() {
 fn a_superblock_is_rebuilt_beside_a_standby() {
     let site = Site(TempDir::new().unwrap());
     let options =
-        RaftOptions::new().first_start(true).node_id(3).wal(Options::new().standby(site.path("standby")));
+        RaftOptions::new().create_by_default().node_id(3).wal(Options::new().standby(site.path("standby")));
     let log = options.clone().open(site.path("ours")).unwrap();
     log.create_group(7, ConfState::from((vec![3], vec![]))).unwrap();
     append(&log, 7, 1, 100);

@@ -13,7 +13,7 @@ use crate::tool_support::{edit, is_refused_for_lost_data as is_refused, seawall,
 const GROUP: u64 = 7;
 
 fn options() -> RaftOptions {
-    RaftOptions::new().first_start(true).wal(Options::new().segment_size(64 << 10).threads(false))
+    RaftOptions::new().create_by_default().wal(Options::new().segment_size(64 << 10).threads(false))
 }
 
 /// The log records no node id, as when each group has replica ids of its own.

@@ -106,7 +106,7 @@ fn a_contradiction_in_one_group_refuses_the_snapshot_of_another() {
     let [ours, other] = [b"ours", b"else"].map(|data| {
         let dir = TempDir::new().unwrap();
         raft_log(dir.path()).close().unwrap();
-        let log = RaftOptions::new().first_start(true).open(dir.path()).unwrap();
+        let log = RaftOptions::new().create_by_default().open(dir.path()).unwrap();
         log.create_group(9, ConfState::from((vec![3], vec![]))).unwrap();
         let mut entry = Entry::default();
         entry.index = 1;

@@ -15,7 +15,7 @@ const ALONE: u64 = 2;
 
 fn open_as(node: u64, dir: &Path) -> RaftLog {
     let wal = Options::new().segment_size(64 << 10).threads(false);
-    RaftOptions::new().first_start(true).node_id(node).wal(wal).open(dir).unwrap()
+    RaftOptions::new().create_by_default().node_id(node).wal(wal).open(dir).unwrap()
 }
 
 fn append(log: &RaftLog, group: u64, index: u64, data: &str) {

@@ -35,7 +35,7 @@ pub fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
 pub fn raft_log(dir: &Path) -> RaftLog {
     // No marker blocks except at close, so that the layout of blocks is deterministic.
     let options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600));
-    let log = RaftOptions::new().first_start(true).node_id(3).wal(options).open(dir).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(3).wal(options).open(dir).unwrap();
     log.create_group(7, ConfState::from((vec![3], vec![]))).unwrap();
     log.create_group(8, ConfState::from((vec![3], vec![]))).unwrap();
     for index in 1..=40 {

@@ -69,7 +69,7 @@ fn groups(log: &RaftLog) -> String {
 /// Describes the contents of the new log, and checks that it accepts further writes.
 fn see(name: &str, dir: &Path) -> String {
     if name.contains("-raft-") {
-        let log = RaftOptions::new().first_start(true).wal(options()).open(dir).unwrap();
+        let log = RaftOptions::new().create_by_default().wal(options()).open(dir).unwrap();
         let found = groups(&log);
         log.create_group(99, ConfState::from((vec![1], vec![]))).unwrap();
         return found;
@@ -334,7 +334,7 @@ fn unlabelled_records_are_kept_and_invalid_group_records_are_refused() {
     };
     written(&groups_and_others);
     upgrade(&old, &new);
-    let log = RaftOptions::new().first_start(true).node_id(3).open(&new).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(3).open(&new).unwrap();
     let entries = log.group(7).unwrap().entries(1, 3, None, GetEntriesContext::empty(false)).unwrap();
     assert_eq!(entries.iter().map(|e| &e.data[..]).collect::<Vec<_>>(), [&b"first"[..], b"second"]);
     let others = log.wal().iter().map(|record| record.unwrap()).filter(|record| record.label().is_none());
@@ -358,5 +358,5 @@ fn unlabelled_records_are_kept_and_invalid_group_records_are_refused() {
         push(batch, 0x23, 7, 0, b"");
     });
     upgrade(&old, &new);
-    assert_eq!(RaftOptions::new().first_start(true).node_id(3).open(&new).unwrap().groups(), [0u64; 0]);
+    assert_eq!(RaftOptions::new().create_by_default().node_id(3).open(&new).unwrap().groups(), [0u64; 0]);
 }

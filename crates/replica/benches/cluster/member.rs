@@ -45,7 +45,7 @@ pub(crate) async fn serve() -> Result<(), Failure> {
     let id = arguments::number("--id", 1)?;
     let workload = Workload::of_this_server()?;
     let dir = PathBuf::from(arguments::text("--dir").ok_or("--dir is missing")?);
-    let log = RaftOptions::new().first_start(true).node_id(id).open(&dir)?;
+    let log = RaftOptions::new().create_by_default().node_id(id).open(&dir)?;
     let is_first_start = log.groups().is_empty();
     let peers = Tcp::listen(arguments::text("--listen").as_deref().unwrap_or("127.0.0.1:0")).await?;
     let clients = TcpListener::bind("127.0.0.1:0").await?;

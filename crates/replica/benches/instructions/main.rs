@@ -78,7 +78,7 @@ async fn start_hosts(dir: &Path) -> Result<Vec<Host>, Failure> {
     let listeners = Arc::new(listeners);
     let mut hosts = Vec::new();
     for (id, receiver) in MEMBERS.into_iter().zip(receivers) {
-        let log = RaftOptions::new().first_start(true).node_id(id).open(dir.join(id.to_string()))?;
+        let log = RaftOptions::new().create_by_default().node_id(id).open(dir.join(id.to_string()))?;
         let pipes = Pipes { listeners: Arc::clone(&listeners), incoming: Mutex::new(receiver) };
         let options = HostOptions::new().transport(pipes).drivers(1);
         hosts.push(options.start(log, MEMBERS.map(|id| (id, id.to_string()))).await?);

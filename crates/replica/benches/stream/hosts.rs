@@ -43,7 +43,7 @@ impl Hosts {
         let id = self.running.len() as u64 + 1;
         // All messages are equal, and compression would hide their cost.
         let log = RaftOptions::new()
-            .first_start(true)
+            .create_by_default()
             .node_id(id)
             .wal(Options::new().compression(Compression::Never));
         // `init` needs every listed host, so the fourth is listed only once it runs.

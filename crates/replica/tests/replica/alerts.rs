@@ -189,7 +189,7 @@ async fn a_log_that_is_stuck_or_poisoned_alerts() {
     // Without threads, nothing syncs this log unless a caller waits.
     let disk = SimDisk::new();
     let options = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(1)
         .wal(Options::new().threads(false).segment_size(256 << 10));
     let log = options.open_on(Arc::new(disk.clone())).unwrap();

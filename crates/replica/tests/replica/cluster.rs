@@ -114,7 +114,7 @@ impl Drop for Syncing {
 
 pub fn log_options(id: Option<u64>) -> RaftOptions {
     let options =
-        RaftOptions::new().first_start(true).wal(Options::new().threads(false).segment_size(256 << 10));
+        RaftOptions::new().create_by_default().wal(Options::new().threads(false).segment_size(256 << 10));
     id.into_iter().fold(options, RaftOptions::node_id)
 }
 

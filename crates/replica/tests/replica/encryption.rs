@@ -60,7 +60,7 @@ struct Service {
 fn log_options(id: u64, wal: Options) -> RaftOptions {
     // Compression would hide a marker from the search.
     RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(id)
         .wal(wal.segment_size(256 << 10).compression(Compression::Never))
 }

@@ -26,7 +26,7 @@ async fn gated_hosts(cluster: &Cluster) -> Vec<GatedHost> {
     for id in 1..=3 {
         let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
         let log_options =
-            RaftOptions::new().first_start(true).node_id(id).wal(Options::new().segment_size(256 << 10));
+            RaftOptions::new().create_by_default().node_id(id).wal(Options::new().segment_size(256 << 10));
         let log = log_options.open_on(disk).unwrap();
         let options = (cluster.options)(id).timeout(LONG).transport(cluster.mesh.listen(&address(id)));
         let host = options.start(log, cluster.addresses.clone()).await.unwrap();

@@ -17,7 +17,7 @@ async fn a_group_over_tcp_survives_a_restart() {
     let start = async |id: u64| -> Host {
         let wal = Options::new().segment_size(1 << 20);
         let log = RaftOptions::new()
-            .first_start(true)
+            .create_by_default()
             .node_id(id)
             .wal(wal)
             .open(dir.path().join(id.to_string()))

@@ -269,7 +269,7 @@ async fn large_commands_stay_within_the_memory_bound() {
     let mut replicas = Vec::new();
     let mut clients = JoinSet::new();
     for id in 1..=3 {
-        let log = seawall::raft::RaftOptions::new().first_start(true).node_id(id);
+        let log = seawall::raft::RaftOptions::new().create_by_default().node_id(id);
         let host = Host::start(dir.path().join(id.to_string()), log, addresses.clone()).await.unwrap();
         replicas.push(host.open(GROUP, Slow { cost: 10 * COST, ..Slow::default() }).await.unwrap());
         if id == 3 {

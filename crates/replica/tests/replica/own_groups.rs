@@ -22,7 +22,7 @@ async fn is_marked_beside_a_host(dir: &Path) -> bool {
 async fn it_is_marked_on_a_backup_and_after_a_loss() {
     let dir = tempfile::tempdir().unwrap();
     let [original, backup] = ["original", "backup"].map(|name| dir.path().join(name));
-    let log = RaftOptions::new().first_start(true).node_id(1).open(&original).unwrap();
+    let log = RaftOptions::new().create_by_default().node_id(1).open(&original).unwrap();
     let storage = log.create_group(OWN, (vec![1, 2, 3], vec![]).into()).unwrap();
     drop(Node::new(NodeConfig::new(1), storage).unwrap());
     log.sync().unwrap();

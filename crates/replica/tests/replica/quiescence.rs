@@ -204,7 +204,7 @@ async fn a_disk_that_hangs_in_one_group_ends_the_leadership_of_all() {
     for id in 1..=3 {
         let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
         let wal = Options::new().segment_size(1 << 20).slow_sync(TICK);
-        let log = RaftOptions::new().first_start(true).node_id(id).wal(wal).open_on(disk).unwrap();
+        let log = RaftOptions::new().create_by_default().node_id(id).wal(wal).open_on(disk).unwrap();
         let options = HostOptions::new().tick(TICK / 4).timeout(Duration::from_secs(60));
         let host = options.transport(mesh.listen(&address(id))).start(log, addresses.clone()).await.unwrap();
         let mut replicas = Vec::new();
@@ -241,7 +241,7 @@ async fn a_disk_that_hangs_while_a_snapshot_is_sent_ends_the_leadership() {
     let start = async |id: u64| {
         let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
         let wal = Options::new().segment_size(1 << 20).slow_sync(TICK);
-        let log = RaftOptions::new().first_start(true).node_id(id).wal(wal).open_on(disk).unwrap();
+        let log = RaftOptions::new().create_by_default().node_id(id).wal(wal).open_on(disk).unwrap();
         let options = HostOptions::new().tick(TICK / 4).snapshot_every(5).retained_bytes(0);
         let options = options.timeout(Duration::from_secs(60)).transport(mesh.listen(&address(id)));
         let host = options.start(log, [1, 2, 3].map(|id| (id, address(id)))).await.unwrap();

@@ -52,7 +52,7 @@ impl Hosts {
         let mut started = Hosts { hosts: Vec::new(), replicas: BTreeMap::new() };
         for &id in ids {
             let log = RaftOptions::new()
-                .first_start(true)
+                .create_by_default()
                 .node_id(id)
                 .open(dir.path().join(format!("host-{id}")))
                 .unwrap();

@@ -345,7 +345,7 @@ fn a_host_that_a_recovery_has_left_behind_keeps_the_only_copy() {
         sleep(Duration::from_secs(3));
         cluster.kill(2);
     }
-    let log = seawall::raft::RaftOptions::new().first_start(true).node_id(2).open(cluster.dir(2)).unwrap();
+    let log = seawall::raft::RaftOptions::new().create_by_default().node_id(2).open(cluster.dir(2)).unwrap();
     assert_eq!(log.groups(), [0, 1, 2, 3]);
     let partition = log.group(1).unwrap();
     let Recovered { first_index, last_index, .. } = partition.recovered();

@@ -116,7 +116,7 @@ impl Process {
             &self.boot;
         let inode = volume.lock().inode;
         let disk = Device::mount(volume.lock().disk.clone(), inode, conditions, scenario.sync_time);
-        let log = RaftOptions::new().first_start(true).node_id(*id).wal(scenario.wal_options(*id));
+        let log = RaftOptions::new().create_by_default().node_id(*id).wal(scenario.wal_options(*id));
         let (_, address) = addresses.iter().find(|(member, _)| member == id).expect("a host has an address");
         let cluster_name = match site {
             // In half of the scenarios, the other cluster has no name.

@@ -110,7 +110,7 @@ impl Setup {
             wal = wal.spare_segments(2);
         }
         RaftOptions::new()
-            .first_start(true)
+            .create_by_default()
             .node_id(id)
             .wal(wal)
             .snapshot_chunk(1000)

@@ -35,7 +35,7 @@ impl Groups {
             .mmap(false)
             .threads(false)
             .idle_marker(Duration::from_secs(3600));
-        Groups { options: RaftOptions::new().first_start(true).node_id(1).wal(wal).snapshot_chunk(1000) }
+        Groups { options: RaftOptions::new().create_by_default().node_id(1).wal(wal).snapshot_chunk(1000) }
     }
 }
 

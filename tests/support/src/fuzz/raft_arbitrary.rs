@@ -37,7 +37,7 @@ pub fn run(input: &[u8]) {
     }
     drop(wal);
     let log = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(1)
         .wal(options())
         .snapshot_chunk(1000)

@@ -38,7 +38,7 @@ fn open(disk: &SimDisk) -> Result<RaftLog> {
     // A crash may corrupt a whole sector that is being written, so a block must not share a sector
     // with acknowledged data.
     let wal: Options = options().segment_size(40 << 10).block_align(4096);
-    RaftOptions::new().first_start(true).node_id(1).wal(wal).snapshot_chunk(1000).open_on(shared(disk))
+    RaftOptions::new().create_by_default().node_id(1).wal(wal).snapshot_chunk(1000).open_on(shared(disk))
 }
 
 struct Node {

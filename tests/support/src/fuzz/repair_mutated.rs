@@ -124,7 +124,7 @@ fn check_groups(disk: &SimDisk, done: &[String]) {
 }
 
 fn raft_options() -> RaftOptions {
-    RaftOptions::new().first_start(true).node_id(NODE).wal(options())
+    RaftOptions::new().create_by_default().node_id(NODE).wal(options())
 }
 
 fn payload(group: u64, index: u64) -> Vec<u8> {

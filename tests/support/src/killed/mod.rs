@@ -16,7 +16,7 @@ use crate::raft::model::{Model, see_one};
 /// previous one durable, is written after only 1 ms of idleness.
 pub fn options() -> RaftOptions {
     let wal = Options::new().segment_size(64 << 10).idle_marker(Duration::from_millis(1));
-    RaftOptions::new().first_start(true).node_id(1).wal(wal).snapshot_chunk(4096)
+    RaftOptions::new().create_by_default().node_id(1).wal(wal).snapshot_chunk(4096)
 }
 
 /// Reads everything of a group.

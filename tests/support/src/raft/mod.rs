@@ -13,7 +13,7 @@ pub const SEGMENT: u64 = 64 << 10;
 
 pub fn options() -> RaftOptions {
     RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(1)
         .wal(Options::new().segment_size(SEGMENT))
         .snapshot_chunk(4096)

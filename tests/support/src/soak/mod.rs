@@ -16,7 +16,7 @@ pub type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 pub fn open(dir: &Path, segment: u64) -> Fallible<RaftLog> {
     let wal = Options::new().segment_size(segment);
-    let options = RaftOptions::new().first_start(true).node_id(1).wal(wal).snapshot_chunk(128 << 10);
+    let options = RaftOptions::new().create_by_default().node_id(1).wal(wal).snapshot_chunk(128 << 10);
     // Purge in the background after each segment's worth of appends.
     Ok(options.purge_in_background(segment).open(dir)?)
 }

@@ -81,7 +81,7 @@ impl Log {
                 GroupOptions::new().wal(options).open_on(disk).map(Log::Groups).map_err(|e| e.to_string())
             }
             Layer::Raft => RaftOptions::new()
-                .first_start(true)
+                .create_by_default()
                 .node_id(node)
                 .wal(options)
                 .open_on(disk)

@@ -21,7 +21,7 @@ impl Store for OnRaftLog {
     type Storage = GroupStorage;
 
     fn open(dir: &Path, _: Workload) -> Result<OnRaftLog, Failure> {
-        let log = RaftOptions::new().first_start(true).purge_in_background(PURGE_BYTES).open(dir)?;
+        let log = RaftOptions::new().create_by_default().purge_in_background(PURGE_BYTES).open(dir)?;
         Ok(OnRaftLog { batch: log.batch(), log })
     }
 

@@ -71,7 +71,7 @@ impl Wake for GroupWaker {
 impl ReadyLoops {
     pub(super) fn start(setup: Setup, pace: Pace) -> Result<ReadyLoops, Failure> {
         let Setup { member: id, dir, workload, peers, leaders, inputs } = setup;
-        let log = RaftOptions::new().first_start(true).open(dir)?;
+        let log = RaftOptions::new().create_by_default().open(dir)?;
         let logger = Logger::root(Discard, o!());
         let mut with_input = Vec::new();
         for group in 1..=workload.groups {

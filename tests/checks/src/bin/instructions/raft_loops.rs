@@ -68,7 +68,7 @@ pub(super) fn commit_commands<M: Member>(dir: &Path, times: usize) {
 }
 
 fn start<M: Member>(dir: &Path, id: u64) -> M {
-    let log = RaftOptions::new().first_start(true).wal(options()).open(dir.join(id.to_string())).unwrap();
+    let log = RaftOptions::new().create_by_default().wal(options()).open(dir.join(id.to_string())).unwrap();
     let voters = ConfState::from((MEMBERS, []));
     let storages =
         (1..=GROUPS as u64).map(|group| log.create_group(group, voters.clone()).unwrap()).collect();
