@@ -64,6 +64,20 @@ with_group_errors! {
             dir: PathBuf,
         },
 
+        /// A first start was declared, but the member has run before.
+        #[error(
+            "a first start was declared, but group {group} in {} has already voted or committed. Start this member \
+             without that declaration, such as a flag `--init`, which would let it run on an empty log if its volume \
+             were not mounted: pass no members to `RaftOptions::open_group`, or set `RaftOptions::first_start(false)`",
+            dir.display()
+        )]
+        NotFirstStart {
+            /// The log's directory.
+            dir: PathBuf,
+            /// A group that has voted or committed.
+            group: u64,
+        },
+
         /// An entry's term is lower than that of the entry before it.
         #[error(
             "group {group}: entry {index} has term {term}, but the one before it has {previous}. Terms must not \
@@ -205,6 +219,35 @@ with_group_errors! {
             received: u64,
         },
 
+        /// The data of a streamed snapshot has another length than the sender's. It is discarded.
+        #[error(
+            "group {group}: the snapshot at {index} has {sent} bytes, but the transport has delivered {received}. Drop its \
+             message, and let the sender report the failure to raft, which sends a snapshot again"
+        )]
+        SnapshotLength {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+            /// The length that the sender has declared.
+            sent: u64,
+            /// The bytes that have arrived.
+            received: u64,
+        },
+
+        /// The message of a streamed snapshot does not declare the length of its data, so a
+        /// transfer that ends early could not be detected.
+        #[error(
+            "group {group}: the message of the snapshot at {index} does not declare the length of its data. Send the \
+             message after `GroupStorage::take_snapshot` has written that into it, with its `context` and `reject_hint`"
+        )]
+        SnapshotWithoutLength {
+            /// The group.
+            group: u64,
+            /// The snapshot's index.
+            index: u64,
+        },
+
         /// A snapshot's index is beyond the applied index.
         #[error(
             "group {group}: snapshot at {index} is beyond the applied index {applied}: record what is \
@@ -307,7 +350,8 @@ with_group_errors! {
             index: u64,
         },
 
-        /// An applied index, or the index of a checkpoint, is beyond the stored commit index.
+        /// An applied index, or the index of a checkpoint, is beyond the stored commit index, and
+        /// raft has not handed that entry out as committed.
         #[error(
             "group {group}: applied {index} is beyond the stored commit index {commit}. If raft has committed that \
              entry, store the commit index first: stage the HardState, `WriteBatch::light_ready` or \
@@ -383,7 +427,7 @@ with_group_errors! {
             why: &'static str,
         },
 
-        /// A driver cannot start on this group.
+        /// Raft cannot start on this group, or must not have been started.
         #[error("group {group} cannot be started: {problem}")]
         CannotStart {
             /// The group.
@@ -419,11 +463,12 @@ with_group_errors! {
             group: u64,
         },
 
-        /// The application has passed a snapshot without data to `RawNode::step`. Only the loop's
-        /// own `step` can tell an empty state from a streamed one. Nothing was installed.
+        /// The application has passed a snapshot to `RawNode::step` whose data is neither in the
+        /// message nor received. Nothing was installed.
         #[error(
-            "group {group}: `RawNode::step` was given the snapshot at {index}, which has no data. Pass messages to \
-             `ReadyLoop::step`, and that of a streamed snapshot to `ReadyLoop::step_snapshot`"
+            "group {group}: `RawNode::step` was given the snapshot at {index}, which has no data. Receive a streamed \
+             snapshot with `GroupStorage::snapshot_receiver` first, and keep the result until the Ready is stored. Under a \
+             `ReadyLoop`, pass messages to its `step` or `step_snapshot`"
         )]
         SnapshotNotReceived {
             /// The group.
@@ -432,17 +477,21 @@ with_group_errors! {
             index: u64,
         },
 
-        /// [`GroupHandler::handle`](super::GroupHandler::handle) has failed to apply entries or to
-        /// restore a snapshot. The loop has stopped, because the state machine is incomplete.
+        /// The state machine has failed to apply entries or to restore a snapshot, in
+        /// [`ReadyLoop::apply`](super::ReadyLoop::apply) or in
+        /// [`GroupHandler::handle`](super::GroupHandler::handle). The loop has stopped.
         #[error(
-            "group {group}: the handler has failed to apply the work up to index {index}, so its state machine is \
-             incomplete. Fix the cause, and start the member again"
+            "group {group}: the state machine has failed to apply the work up to index {index}{}, so it is \
+             incomplete. Fix the cause, and start the member again. A state machine in memory must start empty",
+            cause.as_ref().map_or_default(|cause| format!(" ({cause})"))
         )]
         NotApplied {
             /// The group.
             group: u64,
             /// The index of the work's last entry, or of its snapshot.
             index: u64,
+            /// The state machine's error. Only the call of `apply` that has failed returns it.
+            cause: Option<std::sync::Arc<dyn std::error::Error + Send + Sync>>,
         },
 
         /// A [`ReadyLoop`](super::ReadyLoop) was given the `RawNode` of another group.
@@ -468,7 +517,7 @@ with_group_errors! {
             current: u64,
         },
 
-        /// A `ConfState` for an index that is not committed.
+        /// A `ConfState` for an index that is not known to be committed.
         #[error(
             "group {group}: ConfState of index {index} is beyond commit {commit}: store the HardState first or in \
              the same batch"
@@ -484,7 +533,7 @@ with_group_errors! {
     }
 }
 
-/// Why a [`ReadyLoop`](super::ReadyLoop) cannot start.
+/// Why raft cannot start on a group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartProblem {
@@ -505,17 +554,25 @@ pub enum StartProblem {
         /// The stored id.
         owner: u64,
     },
-    /// Another `ReadyLoop` or a `Node` drives the group.
-    #[error("another `ReadyLoop` or a `Node` drives it: drop that one first")]
+    /// Another `RawNode`, `ReadyLoop` or `Node` runs on the group.
+    #[error("another `RawNode`, `ReadyLoop` or `Node` drives it: drop that one first")]
     AlreadyDriven,
     /// The member is marked as having lost data, by a restore, a repair or a message that proved
-    /// it. A `RawNode` would vote regardless.
+    /// it, and is its group's only voter.
     #[error(
         "this member may have lost data that it had acknowledged, and its log shows no other voter to catch up from. \
          If the group has gained voters since, replace the member. Otherwise stop the application, and accept the loss: \
          `seawall recover DIR --group GROUP --restored --yes`"
     )]
     LostData,
+    /// The member is marked as having lost data, and the application handles each `Ready` itself.
+    /// Nothing would keep the member from voting before it has caught up.
+    #[error(
+        "this member may have lost votes and entries that it had acknowledged, as after a restore from a backup, and a \
+         bare `RawNode` would vote without them. Run it under `ReadyLoop`, which catches up before it votes, or replace \
+         the member by one with a new id (docs/recover/lost-data.md)"
+    )]
+    NeedsDriver,
     /// The group's state machine is a database, whose position is needed.
     #[error("its snapshots are made on demand: pass its database's position to `ReadyLoop::start_durable`")]
     NeedsPosition,
@@ -585,11 +642,12 @@ impl From<Below> for Error {
 
 /// Converts for [`SnapshotSink`](super::SnapshotSink) and
 /// [`SnapshotSource`](super::SnapshotSource). The kind is the OS error's, or `InvalidData` for
-/// corruption; `io::Error::get_ref` returns the original error.
+/// corruption and a wrong length; `io::Error::get_ref` returns the original error.
 impl From<Error> for io::Error {
     fn from(e: Error) -> Self {
         let kind = match &e {
             Error::Log(crate::Error::Corruption(_)) | Error::CorruptKey { .. } => io::ErrorKind::InvalidData,
+            Error::SnapshotLength { .. } => io::ErrorKind::InvalidData,
             Error::Log(below) => below.io_kind().unwrap_or(io::ErrorKind::Other),
             _ => io::ErrorKind::Other,
         };

@@ -71,6 +71,8 @@ pub struct Options {
     pub(crate) purges_by_itself: bool,
     /// Whether to upgrade a log of an older format version.
     pub(crate) newest_format: bool,
+    /// Whether the layer above keeps snapshot files, without which a backup would be incomplete.
+    pub(crate) has_snapshot_files: bool,
     standby: Option<PathBuf>,
     /// Whether to detach the standby when opening, even if it holds segments.
     pub(crate) detach_standby: bool,
@@ -159,6 +161,7 @@ impl Options {
             threads: true,
             purges_by_itself: true,
             newest_format: false,
+            has_snapshot_files: false,
             standby: None,
             detach_standby: false,
             failover_after: Duration::from_millis(100),

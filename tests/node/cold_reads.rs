@@ -72,7 +72,7 @@ impl ColdDisk {
         let inner = Arc::new(RealDisk::open_or_create(&self.dir.path().join(id.to_string())).unwrap());
         let disk = InterceptedDisk::wrap(inner, Watcher(Arc::clone(&self.reads)));
         let options = Options::new().segment_size(1 << 20).mmap(false).threads(threads).without_timers();
-        RaftOptions::new().first_start(true).node_id(id).wal(options).open_on(disk).unwrap()
+        RaftOptions::new().create_by_default().node_id(id).wal(options).open_on(disk).unwrap()
     }
 
     /// Makes process 1's old segments cold.

@@ -17,7 +17,7 @@ use seawall_test_support::node::{Group, SOON, two_learners};
 const GROUP: u64 = 7;
 
 fn options() -> RaftOptions {
-    RaftOptions::new().first_start(true).node_id(1).wal(Options::new().segment_size(64 << 10))
+    RaftOptions::new().create_by_default().node_id(1).wal(Options::new().segment_size(64 << 10))
 }
 
 fn open(disk: &SimDisk) -> RaftLog {
@@ -412,6 +412,7 @@ fn w17_applied_report_before_snapshot_is_durable() {
     snapshot.mut_metadata().index = 10;
     snapshot.mut_metadata().term = 3;
     snapshot.mut_metadata().set_conf_state(members(&[1, 2]));
+    snapshot.data = b"state"[..].into();
     m.set_snapshot(snapshot);
     node.step(m).unwrap();
     let handed_out = std::iter::repeat_with(|| node.wait_durable().unwrap().apply).take(3).flatten().next();

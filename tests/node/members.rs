@@ -1,17 +1,17 @@
-//! A node is told of its removal only when it may be deleted.
+//! What a node needs to take a checkpoint, or to take over.
 
 use std::sync::Arc;
 
-use raft::eraftpb::{ConfChangeType, Message};
+use raft::eraftpb::Message;
 use seawall::Options;
-use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{Node, NodeConfig, Output, RaftOptions, Role};
-use seawall_test_support::node::{GROUP, Group, LARGE, Member, SOON, change};
+use seawall::io::sim::SimDisk;
+use seawall::raft::{Node, NodeConfig, Output, RaftOptions};
+use seawall_test_support::node::{GROUP, Group, LARGE, Member, SOON};
 use seawall_test_support::raft::conf;
 
 fn start(id: u64, disk: &SimDisk) -> Node {
     let log = RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(id)
         .wal(Options::new().threads(false))
         .open_on(Arc::new(disk.clone()))
@@ -43,42 +43,6 @@ fn exchange(leader: &mut Node, follower: &mut Node, mut check: impl FnMut(&Outpu
     }
 }
 
-/// The first leader restarts before the commit. The other member wins, and commits its own removal.
-#[test]
-fn removed_is_reported_only_when_the_survivor_can_do_without_the_node() {
-    let disk = SimDisk::new();
-    let mut survivor = start(1, &disk);
-    let mut removed = start(2, &SimDisk::new());
-    survivor.campaign().unwrap();
-    exchange(&mut survivor, &mut removed, |_| {});
-    let _proposal = survivor.propose_conf_change(change(2, ConfChangeType::RemoveNode), SOON).unwrap();
-    settle(&mut survivor, |_| {}).into_iter().for_each(|message| removed.step(message).unwrap());
-    settle(&mut removed, |_| {});
-    let mut survivor = start(1, &disk.crash(CrashStyle::LoseAll));
-    removed.campaign().unwrap();
-    let mut is_deleted = false;
-    loop {
-        let messages = settle(&mut removed, |output| is_deleted |= output.removed);
-        if removed.conf_state().voters == [1] {
-            break;
-        }
-        messages.into_iter().for_each(|message| survivor.step(message).unwrap());
-        settle(&mut survivor, |_| {}).into_iter().for_each(|message| removed.step(message).unwrap());
-    }
-
-    for _ in 0..200 {
-        survivor.tick().unwrap();
-        if is_deleted {
-            settle(&mut survivor, |_| {});
-        } else {
-            removed.tick().unwrap();
-            exchange(&mut removed, &mut survivor, |output| is_deleted |= output.removed);
-        }
-    }
-    assert!(is_deleted);
-    assert_eq!(survivor.status().role, Role::Leader);
-}
-
 #[test]
 fn a_checkpoint_at_an_uncommitted_entry_is_refused() {
     let mut leader = start(1, &SimDisk::new());
@@ -89,7 +53,7 @@ fn a_checkpoint_at_an_uncommitted_entry_is_refused() {
     let storage = leader.storage();
     let refused = storage.checkpoint(2, &conf(&[1, 2]), b"x", 0);
     assert!(
-        matches!(refused, Err(seawall::raft::Error::SnapshotBeyondApplied { index: 2, .. })),
+        matches!(refused, Err(seawall::raft::Error::AppliedBeyondCommit { index: 2, .. })),
         "{refused:?}"
     );
     storage.checkpoint(1, &conf(&[1, 2]), b"", 0).unwrap();

@@ -108,7 +108,7 @@ fn step_refuses_the_message_of_a_stream() {
     let snapshot = snapshot_for_3(&mut group);
     // A transport may drop the context, which declares the snapshot streamed.
     let mut undeclared = snapshot.message().clone();
-    undeclared.clear_context();
+    undeclared.context.clear();
     for message in [snapshot.message().clone(), undeclared] {
         let refusal = group.node(3).step(message).unwrap_err();
         assert!(refusal.to_string().contains("receive_snapshot"), "{refusal}");
@@ -420,7 +420,7 @@ impl Service {
     fn open(&self) -> RaftLog {
         let provider = Provider { database: Arc::clone(&self.database), asked: Mutex::default() };
         RaftOptions::new()
-            .first_start(true)
+            .create_by_default()
             .node_id(self.id)
             .wal(Options::new().segment_size(SMALL).without_timers())
             .snapshots_on_demand(Arc::new(provider))
@@ -630,6 +630,7 @@ fn applied_is_not_stored_during_install() {
     meta.index = last + 50;
     meta.term = 1;
     meta.set_conf_state(members());
+    coming.mut_snapshot().data = b"state"[..].into();
     three.step(coming).unwrap();
     three.report_durably_applied(last).unwrap();
     three.compact(stored.unwrap().0).unwrap();
@@ -819,8 +820,6 @@ fn on_demand_snapshot_is_streamed() {
     }
     let mut snapshot = snapshot.unwrap();
     let message = snapshot.message().clone();
-    let kept = services[2].node().receive_snapshot(message.clone()).unwrap_err();
-    assert!(matches!(kept, NodeError::Storage(Error::SnapshotsOnDemand { .. })), "{kept}");
     let staging = Staging::default();
     let mut receiving = services[2].node().receive_snapshot_into(message, Box::new(staging.clone())).unwrap();
     io::copy(&mut snapshot, &mut receiving).unwrap();

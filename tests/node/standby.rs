@@ -18,7 +18,7 @@ fn run_with_stalled_disk(groups: u64, has_standby: bool) -> (bool, [u64; 2]) {
     let (first, gate) = HangingDisk::new(disk("1"));
     let mut cluster = Cluster::new(groups, |id| {
         let failover = Failover { after: Duration::from_millis(100), back_after: 10 * DEADLINE };
-        let log = RaftOptions::new().first_start(true).node_id(id).wal(Options::new().without_timers());
+        let log = RaftOptions::new().create_by_default().node_id(id).wal(Options::new().without_timers());
         match id {
             1 if has_standby => {
                 let pair = Pair::new(Arc::clone(&first) as _, disk("standby"), failover);

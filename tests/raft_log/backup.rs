@@ -184,7 +184,7 @@ fn full_target_is_cleaned_up() {
 
 #[test]
 fn declare_restored_includes_joining_members() {
-    let options = RaftOptions::new().first_start(true).node_id(1).wal(Options::new().threads(false));
+    let options = RaftOptions::new().create_by_default().node_id(1).wal(Options::new().threads(false));
     let log = options.open_on(Arc::new(SimDisk::new())).unwrap();
     for (group, voters) in [(1, &[1][..]), (2, &[1, 2, 3]), (3, &[])] {
         log.create_group(group, conf(voters)).unwrap();
@@ -192,4 +192,15 @@ fn declare_restored_includes_joining_members() {
     assert_eq!(log.declare_restored().unwrap(), [2, 3]);
     let waits = |id| log.group(id).unwrap().recovered().forgotten.is_some();
     assert_eq!([1, 2, 3].map(waits), [false, true, true]);
+}
+
+#[test]
+fn the_wal_of_a_raft_log_refuses_a_backup_without_the_snapshots() {
+    let node = seasoned();
+    let above = tempfile::tempdir().unwrap();
+    let target = above.path().join("backup");
+    let refused = node.log().wal().backup(&target, |_| Ok(())).unwrap_err();
+    assert!(matches!(refused, seawall::Error::LeavesOutSnapshots), "{refused}");
+    assert!(!target.exists());
+    node.log().backup(&target).unwrap();
 }

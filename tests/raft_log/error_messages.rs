@@ -28,6 +28,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     snapshots_to_save,
     groups_and_batches,
     wrong_directory,
+    repeated_first_start,
     interrupted_migration,
     directory_of_raft_engine,
     corrupt_snapshot,
@@ -88,6 +89,23 @@ fn refused(call: impl Fn(&mut WriteBatch) -> Result<()>) -> Error {
     call(&mut node.log().batch()).unwrap_err()
 }
 
+fn repeated_first_start() -> Vec<Met> {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || RaftOptions::new().open_group(&dir, 7, Some(conf(&[1])));
+    let log = open().unwrap().log();
+    let mut batch = log.batch();
+    batch.set_hard_state(7, &hard(1, 1, 0)).unwrap();
+    log.commit(batch).unwrap();
+    log.close().unwrap();
+    vec![met_in(
+        dir.path(),
+        open().unwrap_err(),
+        "a first start was declared, but group 7 in DIR has already voted or committed. Start this member without \
+         that declaration, such as a flag `--init`, which would let it run on an empty log if its volume were not \
+         mounted: pass no members to `RaftOptions::open_group`, or set `RaftOptions::first_start(false)`",
+    )]
+}
+
 fn misused_ready_loops() -> Vec<Met> {
     let node = Node::with(options().wal(Options::new().max_record_size(100)));
     let logger = slog::Logger::root(slog::Discard, slog::o!());
@@ -145,8 +163,9 @@ fn streamed_snapshot_without_data() -> Vec<Met> {
     raw.step(message).unwrap();
     vec![met(
         ready_loop.next(&mut raw).unwrap_err(),
-        "group 7: `RawNode::step` was given the snapshot at 5, which has no data. Pass messages to \
-         `ReadyLoop::step`, and that of a streamed snapshot to `ReadyLoop::step_snapshot`",
+        "group 7: `RawNode::step` was given the snapshot at 5, which has no data. Receive a streamed snapshot with \
+         `GroupStorage::snapshot_receiver` first, and keep the result until the Ready is stored. Under a `ReadyLoop`, pass \
+         messages to its `step` or `step_snapshot`",
     )]
 }
 
@@ -176,8 +195,8 @@ fn failed_state_machine() -> Vec<Met> {
     assert_eq!(ReadyLoop::run_all(&mut Failing, [&mut member], 0).len(), 1);
     vec![met(
         member.1.next(&mut member.0).unwrap_err(),
-        "group 7: the handler has failed to apply the work up to index 1, so its state machine is incomplete. \
-         Fix the cause, and start the member again",
+        "group 7: the state machine has failed to apply the work up to index 1, so it is incomplete. Fix the \
+         cause, and start the member again. A state machine in memory must start empty",
     )]
 }
 
@@ -440,13 +459,28 @@ fn snapshots_to_install() -> Vec<Met> {
             "group 7: the snapshot to be installed is at 0; the one received at 50 differs in index, \
              term or members, or belongs to another group: receive the right one",
         ),
+        met(
+            receive_nothing_of(8),
+            "group 7: the snapshot at 50 has 8 bytes, but the transport has delivered 0. Drop its message, and let the \
+             sender report the failure to raft, which sends a snapshot again",
+        ),
+        met(
+            receive_nothing_of(0),
+            "group 7: the message of the snapshot at 50 does not declare the length of its data. Send the message after \
+             `GroupStorage::take_snapshot` has written that into it, with its `context` and `reject_hint`",
+        ),
     ]
+}
+
+fn receive_nothing_of(declared: usize) -> Error {
+    let message = seawall_test_support::raft::streamed(&snapshot(50, 3, &[1]), declared);
+    seasoned().group(7).snapshot_receiver(&message).and_then(|receiver| receiver.finish()).unwrap_err()
 }
 
 fn mismatched_received_snapshot() -> Error {
     let node = seasoned();
-    let metadata = snapshot(50, 3, &[1]).get_metadata().clone();
-    let mut receiver = node.group(7).snapshot_receiver(&metadata).unwrap();
+    let message = seawall_test_support::raft::streamed(&snapshot(50, 3, &[1]), 8);
+    let mut receiver = node.group(7).snapshot_receiver(&message).unwrap();
     receiver.write_all(b"the data").unwrap();
     let received = receiver.finish().unwrap();
     node.log().batch().ready_received(7, &raft::Ready::default(), received).unwrap_err()
@@ -510,7 +544,7 @@ fn interrupted_migration() -> Vec<Met> {
 fn wrong_directory() -> Vec<Met> {
     let mut node = seasoned();
     let dir = node.dir.path().to_owned();
-    let locked = RaftOptions::new().first_start(true).open(&dir).unwrap_err();
+    let locked = RaftOptions::new().create_by_default().open(&dir).unwrap_err();
     node.close();
     let plain = tempfile::tempdir().unwrap();
     let undeclared = seawall::raft::RaftLog::open(plain.path()).unwrap_err();
@@ -525,7 +559,7 @@ fn wrong_directory() -> Vec<Met> {
         ),
         met_in(
             plain.path(),
-            RaftOptions::new().first_start(true).open(plain.path()).unwrap_err(),
+            RaftOptions::new().create_by_default().open(plain.path()).unwrap_err(),
             "DIR holds a log with records and no group: it is another program's; open it with `Wal`, or choose another \
              directory",
         ),
@@ -536,12 +570,12 @@ fn wrong_directory() -> Vec<Met> {
              is released once it has exited",
         ),
         met(
-            RaftOptions::new().first_start(true).node_id(0).open(&dir).unwrap_err(),
+            RaftOptions::new().create_by_default().node_id(0).open(&dir).unwrap_err(),
             "node id 0 is invalid: raft uses it for \"nobody\"; number the nodes from 1",
         ),
         met_in(
             &dir,
-            RaftOptions::new().first_start(true).node_id(2).open(&dir).unwrap_err(),
+            RaftOptions::new().create_by_default().node_id(2).open(&dir).unwrap_err(),
             "DIR belongs to owner 1, but was opened as owner 2. Check the directory and the identity \
              that the program was started with",
         ),
@@ -620,7 +654,7 @@ fn entry_too_large_to_reencrypt() -> Vec<Met> {
     log.close().unwrap();
     let wal = Options::new().segment_size(16 << 10).encryption(with_keys(&[1]));
     let refused =
-        RaftOptions::new().first_start(true).wal(wal).open(dir.path()).unwrap().reencrypt().unwrap_err();
+        RaftOptions::new().create_by_default().wal(wal).open(dir.path()).unwrap().reencrypt().unwrap_err();
     let Error::NotReencrypted { source, .. } = &refused else { panic!("{refused}") };
     let expected = format!(
         "group 7: entry 1 cannot be re-encrypted, and keeps its old key or its plain text. Reopen the log with \
@@ -658,7 +692,7 @@ fn failing_disk() -> Vec<Met> {
 }
 
 fn missing_codec() -> Vec<Met> {
-    let with = |wal: Options| RaftOptions::new().first_start(true).wal(wal.segment_size(SEGMENT));
+    let with = |wal: Options| RaftOptions::new().create_by_default().wal(wal.segment_size(SEGMENT));
     let mut node = Node::with(with(Options::new().codec(xor(1))));
     node.create(7);
     node.close();

@@ -12,14 +12,15 @@ use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, state_fields};
 use super::earlier_group::initial_state;
 use super::keys::RESERVED;
-use super::member_id::stored_member;
+use super::member_id::{self, stored_member};
 use super::raft_shared::RaftShared;
 use super::snapshot::{Meta, NewFiles};
 use super::snapshot_receiver::ReceivedSnapshot;
 use super::state::{Fixed, ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
-use super::validate_batch::{Extent, View};
+use super::storage::GroupStorage;
+use super::validate_batch::{Extent, TermAt, View};
 use crate::groups::{self, KeyScope, Position, Purpose, ReserveUse};
-use crate::raft::error::{Error, Result};
+use crate::raft::error::{Error, Result, StartProblem};
 use crate::{Lsn, SubmitOptions, Ticket, Wait};
 
 /// Operations on groups that become durable atomically.
@@ -108,14 +109,18 @@ impl WriteBatch {
 
     /// Stages a Ready's snapshot, entries and HardState as one unit.
     ///
-    /// A snapshot's data is written to its file here, before this returns.
+    /// A snapshot's data is written to its file here, before this returns. If the group
+    /// [streams](crate::raft::GroupStorage::stream_snapshots) its snapshots, the application must
+    /// still hold the [`ReceivedSnapshot`] of one without data.
     ///
     /// # Errors
     /// As [`WriteBatch::install_snapshot`], [`WriteBatch::append`] and
-    /// [`WriteBatch::set_hard_state`].
+    /// [`WriteBatch::set_hard_state`]. [`Error::CannotStart`] if the Ready is another member's, or
+    /// if the group may have lost data: do not send its messages.
     #[inline]
     pub fn ready(&mut self, group: u64, rd: &Ready) -> Result<()> {
-        self.stage_ready(group, rd, None)
+        let received = self.streamed_data(group, rd.snapshot())?;
+        self.stage_own_ready(group, rd, received)
     }
 
     /// Like [`WriteBatch::ready`], for a Ready whose snapshot data was received separately
@@ -127,10 +132,75 @@ impl WriteBatch {
     /// that was received. The received file is then removed when the last clone of `received` is
     /// dropped.
     pub fn ready_received(&mut self, group: u64, rd: &Ready, received: ReceivedSnapshot) -> Result<()> {
-        self.stage_ready(group, rd, Some(received))
+        self.stage_own_ready(group, rd, Some(received))
     }
 
-    fn stage_ready(&mut self, group: u64, rd: &Ready, received: Option<ReceivedSnapshot>) -> Result<()> {
+    /// The file with the data of a snapshot that has none itself, if the log must store that data.
+    #[inline]
+    pub(super) fn streamed_data(
+        &mut self,
+        group: u64,
+        snapshot: &Snapshot,
+    ) -> Result<Option<ReceivedSnapshot>> {
+        if snapshot.is_empty() || !snapshot.data.is_empty() {
+            return Ok(None);
+        }
+        match self.view(group)?.1.fixed().snapshots {
+            Snapshots::Kept(_) => self.received(group, snapshot.get_metadata()),
+            // The announcement has checked it, and the database has the data.
+            Snapshots::OnDemand(_) => Ok(None),
+        }
+    }
+
+    /// The received snapshot with this metadata, which a group that streams must have. Without it,
+    /// the state machine would be replaced by an empty or a truncated one.
+    fn received(&self, group: u64, metadata: &SnapshotMetadata) -> Result<Option<ReceivedSnapshot>> {
+        if !self.shared.providers().streams(group) {
+            return Ok(None);
+        }
+        let (at, _) = position_and_members(metadata);
+        let stored = self.shared.log().group(group);
+        match stored.and_then(|stored| self.shared.received_files().find(&stored, at)) {
+            Some(received) => Ok(Some(received)),
+            None => Err(Error::SnapshotNotReceived { group, index: at.index }),
+        }
+    }
+
+    /// Stages a Ready of the application's own loop. It may have called `RawNode::new` itself,
+    /// which does not tell the store the member's id.
+    fn stage_own_ready(&mut self, group: u64, rd: &Ready, received: Option<ReceivedSnapshot>) -> Result<()> {
+        let (nth, view) = self.view(group)?;
+        if view.fixed().forgotten.is_some() {
+            return Err(Error::CannotStart { group, problem: StartProblem::NeedsDriver });
+        }
+        let Some(member) = member_id::member_of(rd) else { return self.stage_ready(group, rd, received) };
+        let owner = self.shared.wal().owner();
+        let stored = self.groups.look(nth, |contents| {
+            member_id::check_runs(group, contents, owner, member)?;
+            stored_member(group, contents)
+        })??;
+        if let Some(term) = member_id::term_of_vote(rd)
+            && let Some(stored) = self.shared.log().group(group)
+            && term <= GroupStorage::new(self.shared.clone(), stored).earlier_term(member)
+        {
+            // The member may have cast another vote in that term, in an earlier group with this id.
+            return Err(Error::CannotStart { group, problem: StartProblem::NeedsDriver });
+        }
+        self.stage_ready(group, rd, received)?;
+        // A commit index alone may have to use the reserve, which a key would prevent.
+        if stored != Some(member) && rd.must_sync() {
+            member_id::stage(&mut self.groups, group, member)?;
+        }
+        Ok(())
+    }
+
+    /// Stages a Ready of a `RawNode` whose start the store has checked.
+    pub(in crate::raft) fn stage_ready(
+        &mut self,
+        group: u64,
+        rd: &Ready,
+        received: Option<ReceivedSnapshot>,
+    ) -> Result<()> {
         let snapshot = rd.snapshot();
         let has_snapshot = snapshot.get_metadata().index != 0 || received.is_some();
         let (nth, mut view) = self.view(group)?;
@@ -156,7 +226,7 @@ impl WriteBatch {
     pub(in crate::raft) fn last_ready(&mut self, group: u64, rd: &Ready) -> Result<()> {
         let nth = self.groups.existing(group)?;
         if rd.snapshot().has_metadata() || self.views.get(nth).is_some_and(Option::is_some) {
-            return self.ready(group, rd);
+            return self.stage_ready(group, rd, None);
         }
         let hard = self.groups.look(nth, |group| state_fields::hard_of(group.state()))?;
         let mut view = View::new(self.extent(group, nth)?, Fixed { hard, ..Fixed::default() });
@@ -220,9 +290,8 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// Stages the commit index of a LightReady, if it has one. Raft does not require it to be
-    /// stored, but the log takes no applied index and no checkpoint above the stored one. It needs
-    /// no fsync of its own: submit it with [`Flush::WithNext`](crate::Flush).
+    /// Stages the commit index of a LightReady, if it has one. It needs no fsync of its own, unless
+    /// it covers a change of the members: submit it with [`Flush::WithNext`](crate::Flush).
     ///
     /// # Errors
     /// As [`WriteBatch::set_commit`].
@@ -243,14 +312,49 @@ impl WriteBatch {
         Ok(())
     }
 
+    /// Stages a commit index, unless the group's is at least as high.
+    pub(super) fn raise_commit(&mut self, group: u64, index: u64) -> Result<()> {
+        let (_, view) = self.view(group)?;
+        if index > view.fixed().hard.commit {
+            self.set_commit(group, index)?;
+        }
+        Ok(())
+    }
+
+    /// Validates an operation that reports the entry at `index` as applied, and returns the view
+    /// with that operation.
+    ///
+    /// Raft lets the application apply entries before it stores their commit index. So the batch
+    /// raises that index itself, if raft has handed the entry out and the entry is durable. The
+    /// caller's word is not enough, because a wrong index would commit an entry that another leader
+    /// may replace.
+    fn check_applied(
+        &mut self,
+        group: u64,
+        index: u64,
+        check: impl FnOnce(&mut View, TermAt<'_>) -> Result<()>,
+    ) -> Result<(usize, View)> {
+        let (nth, mut view) = self.view(group)?;
+        let hard = Hard { commit: index, ..view.fixed().hard };
+        let raises_commit = index > view.fixed().hard.commit
+            && self.groups.is_durably_committed(nth, index, self.shared.wal().durable_lsn())?;
+        if raises_commit {
+            view.set_hard(hard)?;
+        }
+        check(&mut view, &|index| self.groups.term(nth, index))?;
+        if raises_commit {
+            self.stage_hard(group, hard)?;
+        }
+        Ok((nth, view))
+    }
+
     /// Stages the ConfState in effect from `index` on: the result of `RawNode::apply_conf_change`
-    /// for that entry.
+    /// for that entry. If raft has handed the entry out as committed, the commit index rises to it.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::ConfStateFalls`], [`Error::ConfStateBeyondCommit`].
     pub fn set_conf_state(&mut self, group: u64, index: u64, cs: &ConfState) -> Result<()> {
-        let (nth, mut view) = self.view(group)?;
-        view.set_conf(index)?;
+        let (nth, view) = self.check_applied(group, index, |view, _| view.set_conf(index))?;
         self.groups.set(group, state_fields::CONF, Position { index, term: 0 }, &encode_conf(cs))?;
         self.store_view(nth, view);
         Ok(())
@@ -310,14 +414,14 @@ impl WriteBatch {
 
     /// Stages the applied index. It may lag the state machine; later entries are then applied again
     /// after a restart. An index below the stored one stages nothing, because a state machine that
-    /// restarts from its snapshot passes through such indexes again.
+    /// restarts from its snapshot passes through such indexes again. If raft has handed the entry
+    /// out as committed, the commit index rises to it.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::AppliedBeyondCommit`], [`Error::TermMismatch`].
     pub fn set_applied(&mut self, group: u64, index: u64, term: u64) -> Result<()> {
-        let (nth, mut view) = self.view(group)?;
         let applied = Position { index, term };
-        view.set_applied(&|index| self.groups.term(nth, index), applied)?;
+        let (nth, view) = self.check_applied(group, index, |view, terms| view.set_applied(terms, applied))?;
         if view.fixed().applied == applied {
             self.groups.set(group, state_fields::APPLIED, applied, &[])?;
             self.store_view(nth, view);
@@ -333,10 +437,10 @@ impl WriteBatch {
     /// As [`WriteBatch::set_applied`]; [`Error::AppliedFalls`] for an index below the stored one;
     /// [`Error::SnapshotsAreKept`].
     pub fn set_durably_applied(&mut self, group: u64, index: u64, term: u64) -> Result<()> {
-        let (nth, mut view) = self.view(group)?;
-        let before = view.fixed().applied;
+        let before = self.view(group)?.1.fixed().applied;
         let to = Position { index, term };
-        view.set_durably_applied(&|index| self.groups.term(nth, index), to)?;
+        let (nth, view) =
+            self.check_applied(group, index, |view, terms| view.set_durably_applied(terms, to))?;
         if view.fixed().applied != before {
             self.groups.set(group, state_fields::APPLIED, to, &[])?;
         }
@@ -407,8 +511,16 @@ impl WriteBatch {
     /// second. The announcement distinguishes this case from a log that has lost entries.
     ///
     /// # Errors
-    /// As [`WriteBatch::ready`]; [`Error::SnapshotsAreKept`].
+    /// As [`WriteBatch::ready`]; [`Error::SnapshotsAreKept`]; [`Error::SnapshotNotReceived`] if the
+    /// group streams its snapshots, and the application holds no [`ReceivedSnapshot`] for this one.
     pub fn announce_snapshot(&mut self, group: u64, metadata: &SnapshotMetadata) -> Result<()> {
+        self.view(group)?;
+        self.received(group, metadata)?;
+        self.announce(group, metadata)
+    }
+
+    /// Like [`WriteBatch::announce_snapshot`], for a snapshot whose data a driver has checked.
+    pub(in crate::raft) fn announce(&mut self, group: u64, metadata: &SnapshotMetadata) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
         let (at, conf) = position_and_members(metadata);
         view.announce(&|index| self.groups.term(nth, index), at, conf)?;
@@ -430,11 +542,13 @@ impl WriteBatch {
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::EmptyConfState`], [`Error::SnapshotOutOfDate`],
-    /// [`Error::SnapshotTermFalls`]; [`Error::Log`] when the file cannot be written.
+    /// [`Error::SnapshotTermFalls`], [`Error::SnapshotNotReceived`]; [`Error::Log`] when the file
+    /// cannot be written.
     pub fn install_snapshot(&mut self, group: u64, snapshot: &Snapshot) -> Result<()> {
         let (_, view) = self.view(group)?;
         view.check_keeps_later_entries(snapshot.get_metadata().index)?;
-        self.install(group, snapshot, None)
+        let received = self.streamed_data(group, snapshot)?;
+        self.install(group, snapshot, received)
     }
 
     /// Like [`WriteBatch::install_snapshot`], for a snapshot that raft has accepted. Its data is in
@@ -491,9 +605,7 @@ impl WriteBatch {
     pub(crate) fn note_applied(&mut self, group: u64, at: Position, members: &ConfState) -> Result<()> {
         let (nth, view) = self.view(group)?;
         let stored = *view.fixed();
-        if at.index > stored.hard.commit {
-            self.set_commit(group, at.index)?;
-        }
+        self.raise_commit(group, at.index)?;
         let stored_members = state_fields::checked_conf_of(self.groups.before(nth)?.state());
         if at.index > stored.conf_index && *members != stored_members {
             self.set_conf_state(group, at.index, members)?;

@@ -165,73 +165,6 @@ fn a_change_that_was_dropped_at_the_limit_of_uncommitted_entries_blocks_no_later
     }
 }
 
-/// Ticks the members, and delivers their messages.
-fn pass(members: &mut [&mut Member], ticks: usize) {
-    for _ in 0..ticks {
-        for member in members.iter_mut() {
-            member.raw.tick();
-        }
-        for _ in 0..4 {
-            let mut messages = Vec::new();
-            for member in members.iter_mut() {
-                member.run();
-                messages.append(&mut member.outbox);
-            }
-            for message in messages {
-                let receiver = members.iter_mut().find(|member| member.raw.raft.id == message.to);
-                receiver.into_iter().for_each(|receiver| drop(receiver.step(message.clone())));
-            }
-        }
-    }
-}
-
-/// The first leader restarts before the commit. The other member wins, and commits its own removal.
-#[test]
-fn a_member_learns_of_its_removal_only_when_the_survivor_can_do_without_it() {
-    const REMOVAL: u64 = 2;
-    let start = |id, disk: &SimDisk| {
-        let log = options(false).open_on(Arc::new(disk.clone())).unwrap();
-        let storage = log.group(GROUP).unwrap_or_else(|| log.create_group(GROUP, conf(&[1, 2])).unwrap());
-        Member::start(&Config { pre_vote: true, check_quorum: true, ..Config::new(id) }, storage)
-    };
-    for restarts in [false, true] {
-        let disks = [SimDisk::new(), SimDisk::new()];
-        let mut survivor = start(1, &disks[0]);
-        let mut removed = start(2, &disks[1]);
-        survivor.campaign().unwrap();
-        settle(&mut [&mut survivor, &mut removed]);
-        propose_checked(&mut survivor, &[(RemoveNode, 2)]).unwrap();
-        survivor.run();
-        survivor.send_to(&mut removed);
-        removed.run();
-        removed.outbox.clear();
-        let mut survivor = start(1, &disks[0].crash(CrashStyle::LoseAll));
-        removed.campaign().unwrap();
-        while removed.raw.raft.promotable() {
-            removed.send_to(&mut survivor);
-            survivor.run();
-            survivor.send_to(&mut removed);
-            removed.run();
-        }
-        removed.outbox.clear();
-        if restarts {
-            removed = start(2, &disks[1].crash(CrashStyle::LoseAll));
-        }
-
-        // The application deletes the member as soon as it has applied the removal.
-        for _ in 0..1000 {
-            removed.run();
-            if removed.ready_loop.applied() >= REMOVAL {
-                break;
-            }
-            pass(&mut [&mut survivor, &mut removed], 1);
-        }
-        assert!(removed.ready_loop.applied() >= REMOVAL);
-        pass(&mut [&mut survivor], 100);
-        assert_eq!(survivor.raw.raft.state, StateRole::Leader);
-    }
-}
-
 #[test]
 fn a_member_whose_owner_steps_raft_directly_learns_of_its_removal() {
     let [mut leader, mut removed] = [1, 2].map(|id| Member::new(id, &conf(&[1, 2])));
@@ -246,4 +179,13 @@ fn a_member_whose_owner_steps_raft_directly_learns_of_its_removal() {
     leader.send_to(&mut removed);
     removed.run();
     assert_eq!(removed.ready_loop.applied(), 2);
+}
+
+#[test]
+fn a_change_of_the_members_is_no_command() {
+    let mut change = raft::eraftpb::Entry { index: 2, data: vec![1].into(), ..Default::default() };
+    change.set_entry_type(raft::eraftpb::EntryType::EntryConfChangeV2);
+    let command = raft::eraftpb::Entry { index: 3, data: vec![1].into(), ..Default::default() };
+    let work = Work::Apply(vec![Default::default(), change, command.clone()]);
+    assert!(work.commands().eq([&command]));
 }

@@ -90,8 +90,11 @@ impl Log {
 /// | the state machine | `purge` |
 /// |---|---|
 /// | is wrapped with `durable_snapshots` | waits until the stored snapshot covers the entries |
-/// | is [declared durable](crate::LogOptions::durable_state_machines), or has started on a log that was already purged | removes the entries |
+/// | is [declared durable](crate::LogOptions::durable_state_machines) | removes the entries |
 /// | any other | keeps the entries and logs a warning; fails with [`Error::NotDurable`] if the log lacks them |
+///
+/// In the last case, a group that has already been purged does not start: `read_committed` fails
+/// with [`Error::UndeclaredPurge`], and so does `Raft::new`.
 pub struct GroupStore<C: RaftTypeConfig, K: Codec = MessagePack> {
     reader: GroupReader<C, K>,
     writer: Arc<Writer>,
@@ -105,6 +108,8 @@ struct Writer {
     purge_gate: Mutex<Option<Arc<PurgeGate>>>,
     /// Whether the stored vote was saved through this store, and not before it was opened.
     has_saved_vote: AtomicBool,
+    /// Each reader that `get_log_reader` has returned holds a clone.
+    readers: Arc<()>,
     log: Log,
     _lease: WriterLease,
 }
@@ -119,12 +124,15 @@ impl<C: RaftTypeConfig, K: Codec> Clone for GroupStore<C, K> {
 pub struct GroupReader<C: RaftTypeConfig, K: Codec = MessagePack> {
     raw: Arc<RawLog>,
     options: StoreOptions,
+    /// Lets the store count its readers.
+    token: Option<Arc<()>>,
     types: PhantomData<fn() -> (C, K)>,
 }
 
 impl<C: RaftTypeConfig, K: Codec> Clone for GroupReader<C, K> {
     fn clone(&self) -> Self {
-        GroupReader { raw: Arc::clone(&self.raw), options: self.options, types: PhantomData }
+        let token = self.token.clone();
+        GroupReader { raw: Arc::clone(&self.raw), options: self.options, token, types: PhantomData }
     }
 }
 
@@ -201,11 +209,13 @@ impl<C: RaftTypeConfig, K: Codec> GroupReader<C, K> {
 
 impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     pub(crate) fn new(log: &Log, (raw, lease): (RawLog, WriterLease)) -> Self {
-        let reader = GroupReader { raw: Arc::new(raw), options: log.store_options(), types: PhantomData };
+        let reader =
+            GroupReader { raw: Arc::new(raw), options: log.store_options(), token: None, types: PhantomData };
         let writer = Writer {
             lock: AsyncMutex::new(()),
             purge_gate: Mutex::new(None),
             has_saved_vote: AtomicBool::new(false),
+            readers: Arc::default(),
             log: log.clone(),
             _lease: lease,
         };
@@ -224,7 +234,19 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     }
 
     pub(crate) fn reader(&self) -> GroupReader<C, K> {
-        self.reader.clone()
+        GroupReader { token: Some(Arc::clone(&self.writer.readers)), ..self.reader.clone() }
+    }
+
+    /// Whether a reader of this store exists.
+    #[allow(dead_code)] // Only openraft 0.9 needs it.
+    pub(crate) fn has_readers(&self) -> bool {
+        Arc::strong_count(&self.writer.readers) > 1
+    }
+
+    /// The log's [node id](crate::LogOptions::node_id).
+    #[allow(dead_code)] // Only openraft 0.9 needs it.
+    pub(crate) fn node_id(&self) -> Option<u64> {
+        self.writer.log.group_log().wal().owner()
     }
 
     fn encode_log_id(&self, id: &LogIdOf<C>) -> Result<Encoded> {
@@ -261,6 +283,17 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         self.writer.has_saved_vote.load(Ordering::Acquire)
     }
 
+    /// Durably saves the vote that `replace` returns for the stored one, even if it is lower.
+    #[allow(dead_code)] // Only openraft 0.9 needs it.
+    pub(crate) async fn replace_vote(
+        &self,
+        replace: impl FnOnce(VoteOf<C>) -> Option<VoteOf<C>>,
+    ) -> Result<()> {
+        let _writing = self.writer.lock.lock().await;
+        let Some(vote) = self.reader.vote()?.and_then(replace) else { return Ok(()) };
+        self.reader.raw.save_vote(&self.encode_vote(&vote)?).await
+    }
+
     fn encode_vote(&self, vote: &VoteOf<C>) -> Result<Encoded> {
         self.reader.encode("vote", Position { index: 0, term: term_of_vote::<C>(vote) }, vote)
     }
@@ -274,7 +307,14 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         self.reader.raw.save_committed(&committed).await
     }
 
+    /// The last committed log id. openraft reads it only at its start, so this also checks that the
+    /// group may start. [`Log::group`] could not, because a state machine is wrapped after it.
     pub(crate) fn committed(&self) -> Result<Option<LogIdOf<C>>> {
+        let is_wrapped = self.writer.purge_gate.lock().is_some();
+        let is_declared = is_wrapped || self.reader.options.durable_state_machines;
+        if !is_declared && let Some(purged) = self.reader.raw.saved(PURGED)? {
+            return Err(Error::UndeclaredPurge { group: self.reader.raw.id(), index: purged.at.index });
+        }
         let saved = self.reader.raw.saved(COMMITTED)?.filter(|id| !id.bytes.is_empty());
         saved.map(|id| self.reader.decode("log id", &id.bytes)).transpose()
     }
@@ -368,10 +408,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
                 "group {group} has no durable state declared, so its log may grow without limit, and a \
                  member may be unable to install a snapshot: {ALLOW_PURGES}"
             );
-            // Only a durable state machine can have started on a log that was already purged.
-            if self.reader.raw.saved(PURGED)?.is_none() {
-                return self.check_can_replay_upto(id).await;
-            }
+            return self.check_can_replay_upto(id).await;
         }
         self.force_purge(id).await
     }

@@ -51,7 +51,6 @@ use self::reads::Reads;
 use self::snapshot::incoming::Incoming;
 #[cfg(doc)]
 use crate::raft::ReadyLoop;
-use crate::raft::drivers::ready_loop::start::claim;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::{Error, GroupStorage, Refusal};
 
@@ -107,9 +106,8 @@ impl Node {
             storage.shared().log().leave_purges_to_caller();
         }
         let config = config.clamp_to_log(storage.shared().wal());
-        let drive = claim(&config.raft, &storage, config.is_hosted)
-            .map_err(NodeError::of_start)?
-            .streaming_snapshots();
+        let drive =
+            storage.claim(&config.raft, config.is_hosted).map_err(NodeError::of_start)?.streaming_snapshots();
         let is_hosted = config.is_hosted;
         let storage = if config.retains_entries { storage.retaining_entries() } else { storage };
         let node = Node::start(config, &storage.fetching(), &Arc::new(drive))?;
@@ -192,7 +190,10 @@ impl Node {
         self.member.core.skip_ticks(&self.member.raw);
         let raft = self.member.raft();
         let may_campaign = !self.member.is_leader() && self.check_may_campaign().is_ok();
-        if may_campaign && raft.election_elapsed + 1 >= raft.randomized_election_timeout() {
+        // Only a voter's timer starts again. `elect` would hide all later ticks of a removed member
+        // from the core, which repeats the request for a confirmation by them.
+        let is_due = raft.promotable() && raft.election_elapsed + 1 >= raft.randomized_election_timeout();
+        if may_campaign && is_due {
             let outcome = self.member.core.elect(&mut self.member.raw, ::raft::RawNode::tick);
             self.finish_call(outcome)?;
         } else if may_campaign || self.member.is_leader() {

@@ -25,7 +25,7 @@
 pub(super) mod start;
 
 pub(super) mod input;
-mod work;
+pub(super) mod work;
 
 mod checkpoint_requests;
 mod checkpoints;
@@ -40,7 +40,6 @@ pub(super) mod writer;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::raft::RawNode;
 use ::raft::eraftpb::{Entry, EntryType, MessageType};
@@ -73,6 +72,7 @@ pub use self::work::Work;
 ///    at. Call `tick` and the rest on the `RawNode`, except for `ready`, `advance` and
 ///    `apply_conf_change`, which you must not call.
 /// 3. After any input, call [`ReadyLoop::next`] until it returns `None`, and do each [`Work`].
+///    Change the state machine within [`ReadyLoop::apply`].
 /// 4. [`ReadyLoop::checkpoint`] answers a [`Work::Checkpoint`].
 ///
 /// | task | calls |
@@ -105,8 +105,6 @@ pub struct ReadyLoop {
     saving: Option<PendingFile>,
     /// A compaction that has left entries for the receiver of a snapshot.
     deferred: Option<Compaction>,
-    /// [`ReadyLoop::applied`], for the checks of `GroupStorage::checkpoint` on any thread.
-    handed_out: Arc<AtomicU64>,
     _answers_from_memory: Arc<()>,
     /// The exclusive right to drive the group. Declared last so that it is released last.
     drive: Arc<Drive>,
@@ -301,7 +299,7 @@ impl ReadyLoop {
     #[inline(always)]
     fn note_handed_out(&mut self, raw: &mut RawNode<SafeStorage>, index: u64) {
         self.writer.applying.handed_out = index;
-        self.handed_out.store(index, Ordering::Release);
+        self.writer.storage().as_group().note_committed(index);
         if self.writer.face == Face::ReadyLoop {
             self.writer.note_applied(raw, index);
         }

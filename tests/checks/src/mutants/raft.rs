@@ -49,7 +49,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("ErrorToRaft", "raft-rs is given an error that makes it panic",
         &[at("node", &["fault_isolation::w17_corrupt_entry_fails_applying_node"])], &[
         edit("src/raft/store/safe_storage.rs",
-            "self.record_error(e, Ok(purpose.stand_in()))", "Err(e.into())"),
+            "self.record_error(e, Ok(stand_in(purpose)))", "Err(e.into())"),
     ]),
     mutant("ForgottenVote", "a node votes after losing acknowledged data",
         &[at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"]),
@@ -63,7 +63,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("MarkedConfirmsRead", "a member that has lost data confirms a read of a deposed leader",
         &[at("raft_log", &["ready_loop::data_loss::a_restored_member_helps_a_deposed"])], &[
-        edit("src/raft/drivers/ready_loop/lost_data.rs", "m.clear_context()", "()"),
+        edit("src/raft/drivers/ready_loop/lost_data.rs", "m.context.clear()", "()"),
     ]),
     mutant("LeaderTrusted", "a restored member helps a deposed leader to commit",
         &[at("raft_log", &["ready_loop::data_loss::a_restored_member_helps_a_deposed"])], &[
@@ -71,7 +71,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("ChangeRevealedEarly", "a leader reveals a committed change before its commit index is durable",
         &[at("raft_log", &["ready_loop::members::a_leader_that_has_revealed"])], &[
-        edit("src/raft/drivers/ready_loop/writer/readys.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
+        edit("src/raft/store/raft_rules.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
     ]),
     mutant("DeletedEarly", "a member learns of its removal while the others still need its vote",
         &[at("raft_log", &["ready_loop::members::a_member_learns_of_its_removal"])], &[

@@ -13,7 +13,7 @@ pub const SEGMENT: u64 = 64 << 10;
 
 pub fn options() -> RaftOptions {
     RaftOptions::new()
-        .first_start(true)
+        .create_by_default()
         .node_id(1)
         .wal(Options::new().segment_size(SEGMENT))
         .snapshot_chunk(4096)
@@ -259,4 +259,14 @@ pub fn store_commit(storage: &seawall::raft::GroupStorage, index: u64) -> seawal
         storage.start_from(index, ::raft::Storage::term(storage, index).unwrap())?;
     }
     Ok(())
+}
+
+/// The message of this snapshot, as a sender declares it that streams `len` bytes of data.
+pub fn streamed(snapshot: &Snapshot, len: usize) -> ::raft::eraftpb::Message {
+    let mut message = ::raft::eraftpb::Message::default();
+    message.set_msg_type(::raft::eraftpb::MessageType::MsgSnapshot);
+    message.mut_snapshot().set_metadata(snapshot.get_metadata().clone());
+    message.context = b"seawall: streamed"[..].into();
+    message.reject_hint = len as u64;
+    message
 }

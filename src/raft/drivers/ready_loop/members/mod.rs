@@ -5,7 +5,7 @@
 //! the members between them cannot be computed again. So while more than one change follows the
 //! last checkpoint, the group has a [reserved key](crate::raft::store::keys::MEMBER_HISTORY) with
 //! all configurations since that checkpoint. It is written in the batch of the newest one. A member
-//! whose [`removal`] is not confirmed has that key too, so that a restart does not forget it.
+//! whose [`removal`] may have to be reported after a restart has that key too.
 //!
 //! ```text
 //! version u8 = 1 | for each configuration, oldest first: index varint, length varint, ConfState
@@ -17,16 +17,17 @@ pub(super) mod removal;
 
 use std::collections::VecDeque;
 
+use ::raft::RawNode;
 use ::raft::eraftpb::{ConfState, Entry, EntryType};
-use ::raft::{INVALID_ID, RawNode, StateRole};
 
 use self::configurations::Configurations;
 use self::removal::Removal;
 use crate::groups::raft_interface::{Cursor, Put};
 use crate::groups::{ContentProblem, Position};
-use crate::raft::store::codec::conf_change::decode_change;
 use crate::raft::store::codec::conf_state::{decode_conf, encode_conf};
 use crate::raft::store::keys::MEMBER_HISTORY;
+use crate::raft::store::raft_rules::{ChangeError, apply_change};
+use crate::raft::store::storage::Face;
 use crate::raft::{Error, GroupStorage, Result, SafeStorage, WriteBatch};
 
 const VERSION: u8 = 1;
@@ -46,16 +47,6 @@ pub enum ChangeOutcome {
     Ignored,
 }
 
-/// Why a committed configuration change has no effect. That depends only on the entry and the
-/// configuration, so every member reaches the same verdict.
-#[derive(Debug, thiserror::Error)]
-pub(in crate::raft) enum ChangeError {
-    #[error(transparent)]
-    Unreadable(#[from] ContentProblem),
-    #[error(transparent)]
-    DoesNotFit(#[from] ::raft::Error),
-}
-
 #[derive(Debug)]
 pub(in crate::raft) struct IgnoredChange {
     pub(in crate::raft) at: Position,
@@ -72,19 +63,6 @@ pub(in crate::raft) struct Members {
     /// The committed changes that are not applied yet, oldest first.
     unapplied: VecDeque<Entry>,
     pub(in crate::raft) removal: Removal,
-}
-
-/// Applies the change in a committed entry, and returns the new configuration.
-///
-/// A leader or candidate that is no longer a voter steps down: raft lets it continue, and panics at
-/// its next commit (`Raft::maybe_commit` looks up its own progress).
-fn apply_change(raw: &mut RawNode<SafeStorage>, entry: &Entry) -> Result<ConfState, ChangeError> {
-    let members = raw.apply_conf_change(&decode_change(entry)?)?;
-    let raft = &mut raw.raft;
-    if raft.state != StateRole::Follower && !raft.promotable() {
-        raft.become_follower(raft.term, INVALID_ID);
-    }
-    Ok(members)
 }
 
 fn decode(bytes: &[u8]) -> Result<Option<Configurations>, ContentProblem> {
@@ -203,8 +181,6 @@ impl Members {
                     self.configurations.push(entry.index, members);
                 }
                 Err(why) => {
-                    let logger = &raw.raft.raft_log.unstable.logger;
-                    slog::warn!(logger, "ignoring the configuration change at {}: {}", entry.index, why);
                     ignored
                         .push(IgnoredChange { at: Position { index: entry.index, term: entry.term }, why });
                 }
@@ -241,11 +217,15 @@ impl Members {
         batch: &mut WriteBatch,
         storage: &GroupStorage,
         checkpoint: u64,
+        face: Face,
     ) -> Result<()> {
         let Some((index, members)) = self.configurations.unstored() else { return Ok(()) };
         let group = storage.id();
         batch.set_conf_state(group, index, members)?;
-        if self.previous_change > checkpoint || self.removal.unconfirmed().is_some() {
+        // A `Node` reports a removal apart from its entry, so a replay would not repeat the report.
+        // A host, whose groups have no member id, keeps a record of its own.
+        let reports_again = self.removal.is_confirmed() && face == Face::Node && storage.has_member_id()?;
+        if self.previous_change > checkpoint || self.removal.unconfirmed().is_some() || reports_again {
             // A refusal would stop the group at this change for good.
             batch.allow_exceeding_key_limit();
             batch.put(group, MEMBER_HISTORY, &self.encode())

@@ -10,11 +10,13 @@
 //! directory, and a disk image that a peer's message reveals. The member then starts with the
 //! default options, and its power fails while it starts and while it catches up. It must never vote
 //! twice in a term. Afterwards its mark must end, and every member must have every command.
-#![cfg(feature = "raft")]
+//!
+//! A bare `RawNode` must be refused instead. The member then follows the refusal's advice, and
+//! catches up under a `ReadyLoop`, while its peers keep their own loops.
 
-mod drivers;
 mod ways;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -22,30 +24,27 @@ use raft::eraftpb::{Message, MessageType};
 use seawall::groups::repair::Rules;
 use seawall::io::Disk;
 use seawall::io::sim::{FaultPlan, Rng, SimDisk};
-use seawall::raft::{Error, Node, NodeError, RaftLog, RaftOptions, StartProblem};
+use seawall::raft::{Error, NodeError, RaftLog, StartProblem};
 use seawall_archive::{Archiver, Store};
-use seawall_test_support::node::decode;
 use seawall_test_support::raft::{conf, shape};
+use seawall_test_support::search::sized;
 
-use self::drivers::{Commands, Driver, Input, Loop, Outcome, TIMEOUT, Tuning};
-use self::ways::{GROUP, Victim, Way, crash, crash_and_retry, lose, on, search, wal};
+use self::ways::{GROUP, Victim, Way, crash, crash_and_retry, lose, on, search};
+use crate::harness::{Commands, Input, Member, Outcome, TIMEOUT, Tuning, WayIn, open, options, through};
 
 const LEADER: u64 = 1;
 const VICTIM: u64 = 2;
 const LAGGING: u64 = 3;
 const ALL: [u64; 3] = [LEADER, VICTIM, LAGGING];
 
-struct Member<D> {
-    driver: D,
-    commands: Commands,
-}
-
-struct Cluster<D> {
+struct Episode {
+    way_in: WayIn,
+    victims_way_in: WayIn,
     rng: Rng,
     /// The victim's disk is here only after its loss.
     disks: BTreeMap<u64, SimDisk>,
     logs: BTreeMap<u64, RaftLog>,
-    running: BTreeMap<u64, Member<D>>,
+    running: BTreeMap<u64, Member>,
     network: VecDeque<Message>,
     cut_off: Option<u64>,
     /// The members with which the victim creates its group, if that is missing.
@@ -62,13 +61,11 @@ struct Cluster<D> {
     heartbeats: Vec<Message>,
 }
 
-fn open(disk: Arc<dyn Disk>) -> seawall::raft::Result<RaftLog> {
-    RaftOptions::new().wal(wal()).open_on(disk)
-}
-
-impl<D: Driver> Cluster<D> {
-    fn new(rng: Rng) -> Self {
-        Cluster {
+impl Episode {
+    fn new(way_in: WayIn, rng: Rng) -> Self {
+        Episode {
+            way_in,
+            victims_way_in: way_in,
             rng,
             disks: BTreeMap::new(),
             logs: BTreeMap::new(),
@@ -85,7 +82,7 @@ impl<D: Driver> Cluster<D> {
     }
 
     fn first_start(&mut self, id: u64, disk: Arc<dyn Disk>) {
-        let log = RaftOptions::new().first_start(true).wal(wal()).open_on(disk).unwrap();
+        let log = options().first_start(true).open_on(disk).unwrap();
         log.create_group(GROUP, conf(&ALL)).unwrap();
         self.start_on(id, log).unwrap();
     }
@@ -106,8 +103,8 @@ impl<D: Driver> Cluster<D> {
             tuning.pre_vote = self.rng.below(2) == 0;
             tuning.max_message_size = 1 << (20 * self.rng.below(2));
         }
-        let commands = storage.snapshot_data()?.map(|snapshot| decode(&snapshot.data)).unwrap_or_default();
-        self.running.insert(id, Member { driver: D::start(id, &tuning, storage)?, commands });
+        let way_in = if id == VICTIM { self.victims_way_in } else { self.way_in };
+        self.running.insert(id, Member::start(way_in, id, tuning, storage)?);
         Ok(())
     }
 
@@ -133,10 +130,10 @@ impl<D: Driver> Cluster<D> {
     /// Gives a member one input, which it may refuse, and checks what it does.
     fn give(&mut self, id: u64, input: Input) {
         let member = self.running.get_mut(&id).unwrap();
-        drop(member.driver.give(input));
-        let mut sent = Vec::new();
-        let outcome = member.driver.run(&mut member.commands, &mut sent);
-        for (index, command) in &member.commands {
+        drop(member.give(input));
+        let outcome = member.run();
+        let sent = member.take_messages();
+        for (index, command) in &member.app.commands {
             let first = self.committed.entry(*index).or_insert_with(|| command.clone());
             assert_eq!(first, command, "member {id} has replaced the command at {index}");
         }
@@ -161,7 +158,7 @@ impl<D: Driver> Cluster<D> {
             _ => return,
         };
         if let Some(index) = self.lost {
-            let has_caught_up = self.running[&VICTIM].commands.contains_key(&index);
+            let has_caught_up = self.running[&VICTIM].app.commands.contains_key(&index);
             assert!(has_caught_up, "sent without the command at {index}: {message:?}");
         }
         if let Some(candidate) = candidate {
@@ -203,10 +200,10 @@ impl<D: Driver> Cluster<D> {
     fn commit(&mut self, command: &str) -> u64 {
         let reachable: Vec<u64> = ALL.into_iter().filter(|id| self.cut_off != Some(*id)).collect();
         for _ in 0..100 * TIMEOUT {
-            if let Some(&leader) = reachable.iter().find(|id| self.running[id].driver.is_leader()) {
+            if let Some(&leader) = reachable.iter().find(|id| self.running[id].is_leader()) {
                 self.give(leader, Input::Propose(command.into()));
                 self.deliver(1000);
-                let has_it = |id| self.running[id].commands.values().any(|it| it == command.as_bytes());
+                let has_it = |id| self.running[id].app.commands.values().any(|it| it == command.as_bytes());
                 if reachable.iter().all(has_it) {
                     return leader;
                 }
@@ -277,15 +274,33 @@ impl<D: Driver> Cluster<D> {
         let leader = self.commit("without a mark");
         assert!(!self.is_marked(), "the mark does not end");
         for (id, member) in &self.running {
-            assert!(self.committed.keys().eq(member.commands.keys()), "member {id} lacks a command");
+            assert!(self.committed.keys().eq(member.app.commands.keys()), "member {id} lacks a command");
         }
         self.cut_off = Some(if leader == VICTIM { LEADER } else { leader });
         self.commit("with the victim in the majority");
     }
 
+    /// A member without members needs a snapshot, for which only a driver asks by itself.
+    fn checkpoint_for_joining_victim(&mut self) {
+        if self.initial_members.is_empty() {
+            for id in [LEADER, LAGGING] {
+                self.running.get_mut(&id).unwrap().checkpoint(0).unwrap();
+            }
+        }
+    }
+
     fn check_catching_up(&mut self, way: Way) {
         let lost = *self.committed.keys().last().unwrap();
         self.lost = Some(lost);
+        if self.way_in == WayIn::Bare {
+            let refused = self.start_victim(&self.disks[&VICTIM].clone()).unwrap_err();
+            let Some(Error::CannotStart { problem, .. }) = refused.downcast_ref() else {
+                panic!("{refused}")
+            };
+            assert_eq!(*problem, StartProblem::NeedsDriver);
+            self.victims_way_in = WayIn::Next;
+            self.checkpoint_for_joining_victim();
+        }
         if way == Way::PeersProof {
             self.restart_victim();
             self.give(VICTIM, Input::Step(self.heartbeats.last().unwrap().clone().into()));
@@ -325,9 +340,18 @@ impl<D: Driver> Cluster<D> {
             request.set_msg_type(MessageType::MsgRequestVote);
             late.push(request);
         }
-        late.append(&mut self.heartbeats);
+        // Raft panics at a heartbeat beyond its log, which only a driver keeps from it.
+        if self.way_in != WayIn::Bare {
+            late.append(&mut self.heartbeats);
+        }
         self.committed.clear();
         self.start_new_peers();
+        if self.way_in == WayIn::Bare {
+            self.restart_victim();
+            self.cut_off = Some(VICTIM);
+            self.commit("before the victim joins");
+            self.checkpoint_for_joining_victim();
+        }
         self.cut_off = None;
         // These messages raise the victim's term, so the random events begin without them.
         let untouched = self.disks[&VICTIM].kill();
@@ -341,7 +365,7 @@ impl<D: Driver> Cluster<D> {
     }
 }
 
-impl<D: Driver> Victim for Cluster<D> {
+impl Victim for Episode {
     fn found(&mut self, disk: Arc<dyn Disk>) {
         self.start_new_peers();
         self.first_start(VICTIM, disk);
@@ -399,22 +423,26 @@ impl<D: Driver> Victim for Cluster<D> {
     }
 }
 
-fn run<D: Driver>(way: Way, rng: &mut Rng) {
-    let mut cluster = Cluster::<D>::new(Rng::new(rng.draw()));
-    let disk = lose(way, &mut cluster, rng);
-    cluster.disks.insert(VICTIM, disk.clone());
+fn run(way_in: WayIn, way: Way, rng: &mut Rng) {
+    if way == Way::PeersProof && way_in == WayIn::Bare {
+        // The store sees no message that the application passes to raft.
+        return;
+    }
+    let mut episode = Episode::new(way_in, Rng::new(rng.draw()));
+    let disk = lose(way, &mut episode, rng);
+    episode.disks.insert(VICTIM, disk.clone());
     if way == Way::RemovedThenJoined || (way != Way::RemovedThenFounded && rng.below(2) == 0) {
-        cluster.initial_members.clear();
+        episode.initial_members.clear();
     }
     match way {
         Way::EmptyDirectory => {
-            let refused = cluster.start_victim(&disk).unwrap_err();
+            let refused = episode.start_victim(&disk).unwrap_err();
             assert!(matches!(refused.downcast_ref(), Some(Error::NoLog { .. })), "{refused}");
             let missing = RaftLog::open(tempfile::tempdir().unwrap().path().join("missing"));
             assert!(matches!(missing, Err(Error::NoLog { .. })));
         }
         Way::OtherDirectory => {
-            let refused = cluster.start_victim(&disk).unwrap_err();
+            let refused = episode.start_victim(&disk).unwrap_err();
             let by_loop = matches!(
                 refused.downcast_ref(),
                 Some(Error::CannotStart { problem: StartProblem::OtherNode { .. }, .. })
@@ -422,17 +450,20 @@ fn run<D: Driver>(way: Way, rng: &mut Rng) {
             let by_node = matches!(refused.downcast_ref(), Some(NodeError::WrongDirectory { .. }));
             assert!(by_loop || by_node, "{refused}");
         }
-        Way::RemovedThenFounded | Way::RemovedThenJoined => cluster.check_new_group(),
-        _ => cluster.check_catching_up(way),
+        Way::RemovedThenFounded | Way::RemovedThenJoined => episode.check_new_group(),
+        _ => episode.check_catching_up(way),
     }
 }
 
 #[test]
-fn a_ready_loop_that_lost_data_does_not_vote_until_it_has_caught_up() {
-    search(run::<Loop>);
-}
-
-#[test]
-fn a_node_that_lost_data_does_not_vote_until_it_has_caught_up() {
-    search(run::<Node>);
+fn a_member_that_lost_data_does_not_vote_until_it_has_caught_up() {
+    let cases = Cell::new(0);
+    search(|way, rng| {
+        // At the quick size the ways in take turns, and the three seeds give each of them each way.
+        const TURNS: [&[WayIn]; 3] = [&[WayIn::Next], &[WayIn::RunAll], &[WayIn::Node, WayIn::Bare]];
+        let turn = cases.replace(cases.get() + 1) % TURNS.len();
+        let ways_in = sized(TURNS[turn], &WayIn::ALL);
+        let seed = rng.draw();
+        through(ways_in.iter().copied(), |way_in| run(way_in, way, &mut Rng::new(seed)));
+    });
 }
