@@ -13,7 +13,7 @@ use seawall_test_support::bench_helpers::argument;
 
 const SAMPLES: u32 = 64;
 const THREADS: u32 = 16;
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn main() {
     let most: u64 = argument("--streams", 100_000);

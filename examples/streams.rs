@@ -125,8 +125,7 @@ fn main() -> Result<()> {
     }
     println!("the longest partition was consumed up to {consumed}");
 
-    let trimmed =
-        broker.streams.trim(|_| Keep::all().for_at_most(Duration::from_secs(3600)).about(1 << 20))?;
+    let trimmed = broker.streams.trim(|_| Keep::all().for_at_most(Duration::from_hours(1)).about(1 << 20))?;
     println!("{} records dropped, {} bytes freed", trimmed.records, trimmed.purge.bytes_freed);
     archiver.stop()?;
     let before = broker.partitions("orders").len();

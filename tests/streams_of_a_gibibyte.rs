@@ -117,7 +117,7 @@ fn a_snapshot_of_a_gibibyte_takes_the_memory_of_a_chunk() {
     leader.campaign().unwrap();
     drop(settle(&mut leader));
     for n in 0..20u8 {
-        let _open = leader.propose(vec![n; 100], Duration::from_secs(60)).unwrap();
+        let _open = leader.propose(vec![n; 100], Duration::from_mins(1)).unwrap();
         drop(settle(&mut leader));
     }
     let applied = leader.status().applied;

@@ -73,7 +73,7 @@ impl Cluster {
         let mut unanswered: BTreeSet<u64> = (1..=GROUPS).collect();
         let mut group_of = HashMap::new();
         while !unanswered.is_empty() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "no answer from the groups {unanswered:?}");
+            assert!(begun.elapsed() < Duration::from_mins(1), "no answer from the groups {unanswered:?}");
             for group in &unanswered {
                 self.last_request += 1;
                 group_of.insert(self.last_request, *group);

@@ -52,7 +52,7 @@ impl Member {
     async fn start(dir: &Path, id: u64, addresses: &Addresses) -> Result<Member, Failure> {
         let log = RaftOptions::new().node_id(id);
         // Requests wait for a leader, and an election can take a while on a slow disk.
-        let options = HostOptions::new().tick(TICK).timeout(Duration::from_secs(60));
+        let options = HostOptions::new().tick(TICK).timeout(Duration::from_mins(1));
         let host = options.start_in(dir.join(id.to_string()), log, addresses.clone()).await?;
         let store = host.open(GROUP, InMemory::new(Pairs::default(), put)).await?;
         Ok(Member { host, store })

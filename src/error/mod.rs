@@ -607,12 +607,14 @@ impl fmt::Debug for LogUuid {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn a_note_follows_the_os_message_and_keeps_its_code() {
         let noted = Error::io("open", "dir", io::Error::from_raw_os_error(2)).with_note("a note");
         assert!(noted.to_string().contains("(os error 2); a note"), "{noted}");
-        assert!(matches!(&noted, Error::Io { source, .. } if source.raw_os_error() == Some(2)));
+        assert_matches!(&noted, Error::Io { source, .. } if source.raw_os_error() == Some(2));
     }
 }

@@ -18,12 +18,12 @@
 //! let (offsets, _) = orders.write(b"five hundred orders", 500)?; // written now, synced soon
 //! assert_eq!(offsets, 1..501);
 //!
-//! let since = orders.find_time(SystemTime::now() - Duration::from_secs(60))?;
+//! let since = orders.find_time(SystemTime::now() - Duration::from_mins(1))?;
 //! for message in orders.read(since.unwrap_or(offsets.end), 1 << 20)? {
 //!     println!("{:?}: {:?}", message.offsets, message.payload);
 //! }
 //!
-//! let week = Duration::from_secs(7 * 24 * 3600);
+//! let week = Duration::from_hours(7 * 24);
 //! streams.trim(|_name| Keep::all().for_at_most(week).about(1 << 30))?;
 //! # Ok(())
 //! # }

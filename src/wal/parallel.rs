@@ -75,6 +75,7 @@ impl Cores {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::atomic::AtomicBool;
 
     use super::*;
@@ -98,7 +99,7 @@ mod tests {
                 }
             };
             let first = Cores(cores).map(&items, odd).unwrap_err();
-            assert!(matches!(&first, Error::Io { path, .. } if path.to_str() == Some("3")), "{first}");
+            assert_matches!(&first, Error::Io { path, .. } if path.to_str() == Some("3"));
         }
         assert!(Cores(3).map(&[], |n: &u32| Ok::<_, Error>(*n)).unwrap().is_empty());
     }
@@ -120,6 +121,6 @@ mod tests {
             std::panic::resume_unwind(Box::new("no message"))
         };
         let result = Cores(2).map(&[1, 2, 3, 4, 5, 6, 7, 8], each);
-        assert!(matches!(result, Err(Error::Internal { .. })), "{result:?}");
+        assert_matches!(result, Err(Error::Internal { .. }));
     }
 }

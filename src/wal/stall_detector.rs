@@ -435,6 +435,8 @@ impl Monitor {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::wal::observe::observer::Observer;
     use crate::wal::options::Options;
@@ -488,7 +490,7 @@ mod tests {
 
     #[test]
     fn a_fast_call_is_not_reported() {
-        let (monitor, reported) = monitor(Duration::from_secs(60));
+        let (monitor, reported) = monitor(Duration::from_mins(1));
         let failed = monitor.background.call("fsync", Path::new(FILE), || {
             monitor.report_stalls();
             assert!(monitor.next_check_in().is_some_and(|left| left > Duration::from_secs(30)));
@@ -496,7 +498,7 @@ mod tests {
             Err::<(), _>(io::ErrorKind::Other.into())
         });
         monitor.report_resumed();
-        assert!(matches!(failed, Err(Error::Io { op: "fsync", path, .. }) if path == Path::new(FILE)));
+        assert_matches!(failed, Err(Error::Io { op: "fsync", path, .. }) if path == Path::new(FILE));
         assert!(
             reported.0.lock().is_empty()
                 && monitor.longest_call().is_none()
@@ -506,10 +508,10 @@ mod tests {
 
     #[test]
     fn the_next_check_follows_active_work_and_the_oldest_call() {
-        let (monitor, _) = monitor(Duration::from_secs(60));
+        let (monitor, _) = monitor(Duration::from_mins(1));
         assert_eq!(monitor.next_check_in(), None);
         let work = monitor.begin_work(|| {});
-        assert_eq!(monitor.next_check_in(), Some(Duration::from_secs(60)));
+        assert_eq!(monitor.next_check_in(), Some(Duration::from_mins(1)));
         let newer = monitor.release.begin("remove", Path::new(FILE), ago(Duration::from_secs(10)));
         let older = monitor.superblock.begin("write", Path::new(FILE), ago(Duration::from_secs(50)));
         assert!(monitor.next_check_in().is_some_and(|left| left <= Duration::from_secs(10)));

@@ -160,7 +160,7 @@ fn finding_a_time_searches_one_segment() {
     let options = Options::new().segment_size(16 << 10).threads(false).mmap(false).newest_format(true);
     let wal = options.open_on(meter.disk(dir.path())).unwrap();
     let lsns: Vec<Lsn> = (0..200).map(|_| wal.append([7; 100]).unwrap()).collect();
-    let long_ago = SystemTime::now() - Duration::from_secs(86_400);
+    let long_ago = SystemTime::now() - Duration::from_hours(24);
     let cost = meter.cost_of(|| assert_eq!(wal.find_time(long_ago).unwrap(), Some(lsns[0])));
     println!("{} segments: {cost:?}", wal.segments().len());
     assert!(cost.calls < 30, "{cost:?}");

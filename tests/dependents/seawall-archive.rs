@@ -10,7 +10,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let wal = Wal::open("log")?;
     let store = Arc::new(Directory::open("archive")?);
     let lsn = wal.append(b"hello")?;
-    Archiver::new(&wal, store.clone()).every(Duration::from_secs(60)).stop()?;
+    Archiver::new(&wal, store.clone()).every(Duration::from_mins(1)).stop()?;
 
     restore(&*store, "restored", Moment::Latest)?;
     assert_eq!(Wal::open("restored")?.read(lsn)?.payload(), b"hello");

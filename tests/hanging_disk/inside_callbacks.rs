@@ -95,7 +95,7 @@ impl<T: Send> Observer for OnEvent<T> {
 }
 
 fn options() -> Options {
-    Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600))
+    Options::new().segment_size(64 << 10).idle_marker(Duration::from_hours(1))
 }
 
 fn batch(payload: &[u8]) -> Batch {

@@ -1,6 +1,7 @@
 //! W22: an empty mount point, an older copy or the remains of a log are not taken for the log's
 //! directories.
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -121,7 +122,7 @@ fn leftover_reserve_is_named_as_the_cause() {
         fs::remove_file(entry.path()).unwrap();
     }
     let refused = Wal::open(dir.path()).unwrap_err();
-    assert!(matches!(refused, Error::Corruption(_)), "{refused}");
+    assert_matches!(refused, Error::Corruption(_));
     assert!(refused.to_string().contains("only the file `reserve` is left"), "{refused}");
     fs::remove_file(dir.path().join("reserve")).unwrap();
     assert_eq!(Wal::open(dir.path()).unwrap().iter().count(), 0);

@@ -19,7 +19,7 @@ use seawall_test_support::raw_records;
 const STAGED: u64 = 16 << 10;
 
 fn options() -> Options {
-    Options::new().segment_size(64 << 10).max_staged_size(STAGED).idle_marker(Duration::from_secs(3600))
+    Options::new().segment_size(64 << 10).max_staged_size(STAGED).idle_marker(Duration::from_hours(1))
 }
 
 fn hanging() -> (tempfile::TempDir, Arc<HangingDisk>, OpenOnDrop) {
@@ -631,7 +631,7 @@ mod raft {
             }
             let sent = node.drive().unwrap().messages.len();
             // A Ready with something to write is held back.
-            drop(node.propose(vec![1; 1000], Duration::from_secs(60)).unwrap());
+            drop(node.propose(vec![1; 1000], Duration::from_mins(1)).unwrap());
             assert!(node.drive().unwrap().is_empty());
             sent
         });
@@ -664,7 +664,7 @@ mod raft {
         fill_with_records(&log, &gate_guard.0);
         let wakes = Arc::new(WakeCounter::default());
         node.set_waker(&Waker::from(Arc::clone(&wakes)));
-        let proposal = node.propose(vec![1; 1000], Duration::from_secs(60)).unwrap();
+        let proposal = node.propose(vec![1; 1000], Duration::from_mins(1)).unwrap();
         let (before, mut node) = with_timeout(move || {
             let before = node.storage().recovered().last_index;
             for _ in 0..3 {
@@ -697,7 +697,7 @@ mod raft {
         let mut node = leader(&log, 1);
         gate_guard.0.close("fdatasync", ".seg");
         fill_with_records(&log, &gate_guard.0);
-        let _proposal = node.propose(vec![1; 1000], Duration::from_secs(60)).unwrap();
+        let _proposal = node.propose(vec![1; 1000], Duration::from_mins(1)).unwrap();
         let driven = in_background(move || drop(node.drive().unwrap()));
         assert!(driven.recv_timeout(Duration::from_millis(300)).is_err(), "drive did not block");
         gate_guard.0.open();
@@ -713,7 +713,7 @@ mod raft {
         let wakes = Arc::new(WakeCounter::default());
         assert!(poll(&mut node.drive_async(), &wakes).is_pending(), "there is nothing to do");
         gate_guard.0.close("fdatasync", ".seg");
-        let proposal = node.propose(vec![1; 1000], Duration::from_secs(60)).unwrap();
+        let proposal = node.propose(vec![1; 1000], Duration::from_mins(1)).unwrap();
         for _ in 0..3 {
             // Dropped after one poll each time, as in a select.
             assert!(poll(&mut node.drive_async(), &wakes).is_pending(), "it is not durable");
@@ -737,7 +737,7 @@ mod raft {
         let mut nodes = [leader(&log, 1), leader(&log, 2)];
         gate_guard.0.close("fdatasync", ".seg");
         let proposals: Vec<_> =
-            nodes.iter_mut().map(|n| n.propose(vec![1; 1000], Duration::from_secs(60)).unwrap()).collect();
+            nodes.iter_mut().map(|n| n.propose(vec![1; 1000], Duration::from_mins(1)).unwrap()).collect();
         let wakes = Arc::new(WakeCounter::default());
         assert!(poll(&mut drive_all_async(&mut nodes), &wakes).is_pending());
         gate_guard.0.open();

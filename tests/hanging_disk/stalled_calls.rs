@@ -3,6 +3,7 @@
 //!
 //! These tests use a simulated disk, because a real one may be slow enough to count as stalled.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -62,7 +63,7 @@ impl Drop for Fixture {
 
 fn options() -> Options {
     // No idle marker block interferes unless a test asks for it.
-    Options::new().segment_size(64 << 10).slow_sync(SLOW).idle_marker(Duration::from_secs(3600))
+    Options::new().segment_size(64 << 10).slow_sync(SLOW).idle_marker(Duration::from_hours(1))
 }
 
 /// Returns an idle log: its next segment is preallocated, no I/O is in flight, and no stall was
@@ -454,7 +455,7 @@ fn w15_health_reports_poisoning() {
         assert!(health.is_stuck(Duration::MAX));
         disk.plan(FaultPlan::none());
         drop(wal.append(b"timed out"));
-        assert!(matches!(error, Error::Io { op: "fdatasync", .. } | Error::Poisoned { .. }), "{error}");
+        assert_matches!(error, Error::Io { op: "fdatasync", .. } | Error::Poisoned { .. });
         assert!(poisoned_why(&wal.health()).contains("fdatasync"), "for ever");
         drop(wal.close());
         assert!(poisoned_why(&wal.health()).contains("fdatasync"));
@@ -476,7 +477,7 @@ fn w15_health_reports_full_disk() {
     assert!(!wal.health().is_stuck(Duration::ZERO), "a full disk fails writes instead of stalling them");
     // Writes from the reserve still work, and do not clear the condition.
     raw_records::submit_from_reserve(&wal, &one(b"frees room")).unwrap().wait().unwrap();
-    assert!(matches!(wal.health().condition(), Condition::Full(_)));
+    assert_matches!(wal.health().condition(), Condition::Full(_));
     disk.set_space(None);
     assert!(matches!(wal.health().condition(), Condition::Full(_)), "no preallocation was retried yet");
     (0..200).for_each(|_| drop(wal.append([0; 3000])));
@@ -500,8 +501,8 @@ fn close_waits_for_stalled_write() {
     assert!(!close.is_finished(), "the write is still under way");
     events.quiet.store(false, Ordering::Relaxed);
     gate.open();
-    assert!(matches!(close.join().unwrap(), Err(Error::Poisoned { .. })));
-    assert!(matches!(append.join().unwrap(), Err(Error::Poisoned { .. })));
+    assert_matches!(close.join().unwrap(), Err(Error::Poisoned { .. }));
+    assert_matches!(append.join().unwrap(), Err(Error::Poisoned { .. }));
 }
 
 /// Otherwise the first block would queue behind the zero-fill of the second segment. If the block

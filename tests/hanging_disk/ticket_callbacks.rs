@@ -1,5 +1,6 @@
 //! A ticket's callback is called exactly once with the outcome, however the batch ends.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
@@ -12,7 +13,7 @@ use seawall_test_support::common::idle::wait_until_idle;
 use seawall_test_support::gated_disk::{DEADLINE, HangingDisk, quick_dir};
 
 fn options() -> Options {
-    Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600))
+    Options::new().segment_size(64 << 10).idle_marker(Duration::from_hours(1))
 }
 
 fn one(payload: &[u8]) -> Batch {
@@ -134,7 +135,7 @@ fn failed_sync_reaches_every_callback() {
             std::thread::sleep(Duration::from_millis(1));
         }
     }
-    assert!(matches!(wal.append(b"x"), Err(Error::Poisoned { .. })));
+    assert_matches!(wal.append(b"x"), Err(Error::Poisoned { .. }));
     drop(wal);
     assert_eq!(good.load(Ordering::SeqCst) + bad.load(Ordering::SeqCst), registered);
     assert!(bad.load(Ordering::SeqCst) > 0);

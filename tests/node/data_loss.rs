@@ -1,6 +1,7 @@
 //! W16: a node with evidence that it lost acknowledged data neither votes nor campaigns until it
 //! has caught up. A healthy node is never mistaken for such a node.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -71,7 +72,7 @@ fn w16_node_with_data_loss_does_not_vote() {
     assert_eq!(forgotten(&mut group, 3).map(|f| f.index), Some(10), "{}", group.node(3).status());
     assert!(!try_to_elect_2(&mut group));
     let refused = group.node(3).campaign().unwrap_err();
-    assert!(matches!(refused, NodeError::HasForgotten { index: 10, last: 0, .. }), "{refused}");
+    assert_matches!(refused, NodeError::HasForgotten { index: 10, last: 0, .. });
 
     // A restart changes nothing.
     group.member(3).restart();
@@ -122,7 +123,7 @@ fn heartbeats_fail_and_confirm_no_read() {
         m.commit = 5;
         m.set_context(b"a read".to_vec().into());
         let lost = three.node().step(m).unwrap_err();
-        assert!(matches!(lost, NodeError::LostEntries { from: 1, commit: 5, last: 0, .. }), "{lost}");
+        assert_matches!(lost, NodeError::LostEntries { from: 1, commit: 5, last: 0, .. });
         let answers = three.settle();
         let kinds: Vec<_> = answers.iter().map(Message::get_msg_type).collect();
         let heartbeat = MessageType::MsgHeartbeatResponse;
@@ -135,7 +136,7 @@ fn heartbeats_fail_and_confirm_no_read() {
     assert_eq!((status.term, status.vote, status.leader), (4, Some(1), Some(1)));
     assert!(status.to_string().contains("does not vote before it has at least 5 again"), "{status}");
     let now = three.node().step(message(MessageType::MsgTimeoutNow, 1, 3, 4)).unwrap_err();
-    assert!(matches!(now, NodeError::HasForgotten { index: 5, term: 4, .. }), "{now}");
+    assert_matches!(now, NodeError::HasForgotten { index: 5, term: 4, .. });
 }
 
 /// A vote was granted before the evidence arrived, but has not been sent yet.
@@ -397,10 +398,7 @@ fn restored_backup_does_not_vote() {
 
     let mut alone = Member::new(1, &[1], &[2]);
     let refused = alone.start(NodeConfig::new(1).restored_from_backup()).unwrap_err();
-    assert!(
-        matches!(&refused, NodeError::InvalidConfig { what, .. } if what.contains("only voter")),
-        "{refused}"
-    );
+    assert_matches!(&refused, NodeError::InvalidConfig { what, .. } if what.contains("only voter"));
     alone.start(NodeConfig::new(1)).unwrap();
     alone.node().campaign().unwrap();
     drop(alone.node().propose(b"a".to_vec(), SOON));

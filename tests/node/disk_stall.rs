@@ -1,5 +1,7 @@
 //! W15: a leader whose log has stalled steps down, and no acknowledged entry is lost.
 
+use std::assert_matches;
+
 use raft::eraftpb::{ConfState, HardState, Message, MessageType};
 use seawall::raft::{Node, NodeConfig, NodeError, Role};
 use seawall_test_support::node::{GROUP, Group, Member, SOON, two_learners};
@@ -48,7 +50,7 @@ fn w15_stalled_leader_transfers_leadership() {
     now.to = 1;
     now.term = group.node(1).status().term;
     let refused = group.node(1).step(now).unwrap_err();
-    assert!(matches!(refused, NodeError::NotNow { .. }), "{refused}");
+    assert_matches!(refused, NodeError::NotNow { .. });
 
     // Once the disk recovers, the node catches up and can lead again.
     group.member(1).gate.open();
@@ -135,7 +137,7 @@ fn w15_steps_down_without_active_follower() {
     }
     assert_eq!(group.node(1).status().role, Role::Follower);
     let refused = group.node(1).propose(b"b".to_vec(), SOON);
-    assert!(matches!(refused, Err(NodeError::NotLeader { .. })));
+    assert_matches!(refused, Err(NodeError::NotLeader { .. }));
     group.member(1).gate.open();
 }
 

@@ -1,6 +1,8 @@
 //! A `Node` holds back output that depends on durability until the write is durable, and then
 //! releases all of it.
 
+use std::assert_matches;
+
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType, Message, MessageType,
@@ -139,15 +141,15 @@ fn failed_write_fails_node() {
     let first = two.node().drive();
     assert!(first.as_ref().map_or(true, Output::is_empty), "{first:?}");
     let failed = two.node().wait_durable();
-    assert!(matches!(failed, Err(NodeError::Failed { group: GROUP, .. })), "{failed:?}");
+    assert_matches!(failed, Err(NodeError::Failed { group: GROUP, .. }));
     two.gate.open();
     for _ in 0..3 {
-        assert!(matches!(two.node().drive(), Err(NodeError::Failed { .. })));
-        assert!(matches!(two.node().wait_durable(), Err(NodeError::Failed { .. })));
-        assert!(matches!(two.node().tick(), Err(NodeError::Failed { .. })));
-        assert!(matches!(two.node().campaign(), Err(NodeError::Failed { .. })));
+        assert_matches!(two.node().drive(), Err(NodeError::Failed { .. }));
+        assert_matches!(two.node().wait_durable(), Err(NodeError::Failed { .. }));
+        assert_matches!(two.node().tick(), Err(NodeError::Failed { .. }));
+        assert_matches!(two.node().campaign(), Err(NodeError::Failed { .. }));
         let again = two.node().step(append(1, (0, 0), &[(1, 1)], 0));
-        assert!(matches!(again, Err(NodeError::Failed { .. })));
+        assert_matches!(again, Err(NodeError::Failed { .. }));
     }
     assert!(two.node().status().failed);
     let message = two.node().tick().unwrap_err().to_string();
@@ -162,9 +164,9 @@ fn failed_write_fails_proposals() {
     one.gate.fail();
     let open = one.node().propose(b"a".to_vec(), SOON).unwrap();
     one.settle();
-    assert!(matches!(open.wait(), Err(ProposalError::Failed(NodeError::Failed { .. }))));
+    assert_matches!(open.wait(), Err(ProposalError::Failed(NodeError::Failed { .. })));
     let refused = one.node().propose(b"b".to_vec(), SOON);
-    assert!(matches!(refused, Err(NodeError::Failed { .. })));
+    assert_matches!(refused, Err(NodeError::Failed { .. }));
 }
 
 /// Guards against writes that never complete because the caller does not wait for them.
@@ -194,7 +196,7 @@ fn unawaited_write_failure_is_reported() {
     loop {
         match two.node().drive() {
             Ok(out) => assert!(out.is_empty(), "{out:?}"),
-            Err(e) => break assert!(matches!(e, NodeError::Failed { .. })),
+            Err(e) => break assert_matches!(e, NodeError::Failed { .. }),
         }
         assert!(begun.elapsed() < SOON, "the failure was never reported");
         std::thread::yield_now();
@@ -363,7 +365,7 @@ fn restart_before_received_snapshot_is_durable() {
     two.node().step(snapshot_message(9, 1, b"")).unwrap();
     two.node().report_applied(3).unwrap();
     let wrong = two.node().save_snapshot(3, b"");
-    assert!(matches!(wrong, Err(NodeError::BadIndex { what: "snapshot", index: 3, .. })), "{wrong:?}");
+    assert_matches!(wrong, Err(NodeError::BadIndex { what: "snapshot", index: 3, .. }));
     two.node().compact(2).unwrap();
     two.slow = false;
     two.start(NodeConfig::new(2)).unwrap();
@@ -407,12 +409,12 @@ fn received_snapshot_waits_for_sync() {
         two.node().tick().unwrap();
         assert!(two.node().drive().unwrap().is_empty());
     }
-    assert!(matches!(two.node().campaign(), Err(NodeError::NotNow { .. })));
+    assert_matches!(two.node().campaign(), Err(NodeError::NotNow { .. }));
     two.gate.open();
     let out = two.next_output();
     assert_eq!(kinds(&out.messages), [MessageType::MsgAppendResponse]);
     assert_eq!(out.messages[0].index, 20);
-    assert!(matches!(out.apply.as_slice(), [Apply::Snapshot(s)] if s.data().unwrap() == data));
+    assert_matches!(out.apply.as_slice(), [Apply::Snapshot(s)] if s.data().unwrap() == data);
     // An election while the state machine is still restoring.
     two.node().campaign().unwrap();
     two.take(out);

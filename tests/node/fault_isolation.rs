@@ -1,6 +1,7 @@
 //! W17: a fault in one group fails at most that group's node, with an error that gives the cause.
 //! Raft 0.7 panics on storage errors, and a panic would take down all groups in the process.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -290,7 +291,7 @@ fn w17_removing_group_fails_its_node() {
     log.remove_group(GROUP).unwrap();
     let ticked = node.tick();
     let cause = cause(&mut node, ticked);
-    assert!(matches!(cause, NodeError::Storage(Error::NoSuchGroup { group: GROUP })), "{cause}");
+    assert_matches!(cause, NodeError::Storage(Error::NoSuchGroup { group: GROUP }));
     assert!(proposal.outcome().unwrap().is_err());
     put(&mut other, b"on");
     // The id can be used again.
@@ -343,7 +344,7 @@ fn during_raft_call(what: fn(&RaftLog)) -> (Node, NodeResult<()>) {
 fn w17_group_changes_during_raft_call() {
     let (mut node, stepped) = during_raft_call(|log| log.remove_group(GROUP).unwrap());
     let gone = cause(&mut node, stepped);
-    assert!(matches!(gone, NodeError::Storage(Error::NoSuchGroup { group: GROUP })), "{gone}");
+    assert_matches!(gone, NodeError::Storage(Error::NoSuchGroup { group: GROUP }));
 
     // Entries that the node did not write.
     let (mut node, stepped) = during_raft_call(|log| {
@@ -355,7 +356,7 @@ fn w17_group_changes_during_raft_call() {
         log.commit(batch).unwrap();
     });
     let cause = cause(&mut node, stepped);
-    assert!(matches!(cause, NodeError::WrittenByOthers { last: 21, found: 22, .. }), "{cause}");
+    assert_matches!(cause, NodeError::WrittenByOthers { last: 21, found: 22, .. });
 
     // Compacting durably applied entries from outside the node is allowed.
     let (mut node, stepped) = during_raft_call(|log| {
@@ -383,7 +384,7 @@ fn w17_compaction_before_replay_fails_node() {
     node.storage().checkpoint(applied, &members(&[1]), b"state", 0).unwrap();
     let driven = settle(&mut node);
     let cause = cause(&mut node, driven);
-    assert!(matches!(cause, NodeError::Storage(Error::BelowFirst { index: 1, .. })), "{cause}");
+    assert_matches!(cause, NodeError::Storage(Error::BelowFirst { index: 1, .. }));
 }
 
 /// Raft treats its initial log as durable, and would acknowledge it immediately.
@@ -416,7 +417,7 @@ fn w17_applied_report_before_snapshot_is_durable() {
     m.set_snapshot(snapshot);
     node.step(m).unwrap();
     let handed_out = std::iter::repeat_with(|| node.wait_durable().unwrap().apply).take(3).flatten().next();
-    assert!(matches!(handed_out, Some(Apply::Snapshot(_))));
+    assert_matches!(handed_out, Some(Apply::Snapshot(_)));
     node.report_applied(5).unwrap();
     node.report_durably_applied(10).unwrap();
     drop(node.drive().unwrap());
@@ -443,7 +444,7 @@ fn w17_sole_joint_voter_campaigns_after_sync() {
     let term = node.status().term;
     node.step(message(MessageType::MsgHeartbeatResponse, term + 1, 0)).unwrap();
     assert!(!node.is_leader());
-    assert!(matches!(node.campaign(), Err(NodeError::NotNow { .. })));
+    assert_matches!(node.campaign(), Err(NodeError::NotNow { .. }));
     for _ in 0..100 {
         node.tick().unwrap();
     }

@@ -1,5 +1,6 @@
 //! Corrupt entries and snapshots are repaired from the other members, and never guessed.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::sync::OnceLock;
@@ -64,7 +65,7 @@ fn connected_leader(group: &mut Group) -> Option<u64> {
 /// Proposes a command at the leader, if there is one, and returns its index.
 fn propose(group: &mut Group) -> Option<u64> {
     let leader = connected_leader(group)?;
-    let index = group.node(leader).propose(b"new".to_vec(), Duration::from_secs(3600)).ok()?.position().0;
+    let index = group.node(leader).propose(b"new".to_vec(), Duration::from_hours(1)).ok()?.position().0;
     group.run(2);
     Some(index)
 }
@@ -171,9 +172,7 @@ fn an_entry_that_may_be_committed_is_never_dropped() {
     group.run(120);
     assert_eq!((connected_leader(&mut group), lost_entries(group.node(1))), (None, vec![]));
     assert!(group.node(1).status().to_string().contains("corrupt entries: 4 (term 3)"));
-    assert!(
-        matches!(group.node(1).campaign(), Err(NodeError::NotNow { why, .. }) if why.contains("corrupt"))
-    );
+    assert_matches!(group.node(1).campaign(), Err(NodeError::NotNow { why, .. }) if why.contains("corrupt"));
     group.cut.clear();
     group.run(50);
     check_recovered(&mut group, commands(&TERMS)).unwrap();
@@ -358,7 +357,7 @@ fn a_durable_state_machine_that_is_ahead_of_a_corrupt_entry_starts() {
     corrupt(&disks[0], &entry(3, 2).data);
     let mut group = start(&disks);
     let without_the_option = group.member(1).start(NodeConfig::new(1).applied(4, 3));
-    assert!(matches!(without_the_option, Err(NodeError::Storage(_))));
+    assert_matches!(without_the_option, Err(NodeError::Storage(_)));
     restart_with_state(&mut group, 4, commands(&TERMS));
     group.run(30);
     check_recovered(&mut group, commands(&TERMS)).unwrap();
@@ -522,8 +521,8 @@ fn a_peers_snapshot_is_refused_unless_it_is_needed_and_ends_in_the_log() {
     for message in [offer(1, 2, 1), offer(1, 5, 4), offer(1, 6, 3), offer(2, 4, 3)] {
         let node = group.node(message.to);
         let before = node.storage().recovered();
-        assert!(matches!(node.receive_snapshot(message.clone()), Err(NodeError::NotNow { .. })));
-        assert!(matches!(node.step(message), Err(NodeError::NotNow { .. })));
+        assert_matches!(node.receive_snapshot(message.clone()), Err(NodeError::NotNow { .. }));
+        assert_matches!(node.step(message), Err(NodeError::NotNow { .. }));
         assert!(node.wait_durable().unwrap().apply.iter().all(|work| matches!(work, Apply::Entries(_))));
         assert_eq!((node.storage().recovered(), node.leader()), (before, None));
     }

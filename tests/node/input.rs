@@ -1,5 +1,7 @@
 //! A `Node` refuses wrong input with an error that says what was wrong, and does not change.
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry, Message, MessageType, Snapshot};
 use seawall::raft::{NodeConfig, NodeError, RaftOptions};
@@ -37,7 +39,7 @@ fn message_for_other_node_is_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let before = two.node().status();
     let wrong = two.node().step(message(MessageType::MsgHeartbeat, 1, 3, 9));
-    assert!(matches!(wrong, Err(NodeError::WrongNode { group: GROUP, to: 3, id: 2 })), "{wrong:?}");
+    assert_matches!(wrong, Err(NodeError::WrongNode { group: GROUP, to: 3, id: 2 }));
     assert_eq!(two.node().status(), before);
     // The same message with the right address is accepted.
     two.node().step(message(MessageType::MsgHeartbeat, 1, 2, 9)).unwrap();
@@ -56,9 +58,9 @@ fn sender_zero_or_self_is_refused() {
 fn response_from_unknown_peer_is_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let wrong = two.node().step(message(MessageType::MsgAppendResponse, 4, 2, 1));
-    assert!(matches!(wrong, Err(NodeError::UnknownPeer { peer: 4, .. })));
-    assert!(matches!(two.node().report_unreachable(4), Err(NodeError::UnknownPeer { peer: 4, .. })));
-    assert!(matches!(two.node().report_snapshot(2, true), Err(NodeError::UnknownPeer { peer: 2, .. })));
+    assert_matches!(wrong, Err(NodeError::UnknownPeer { peer: 4, .. }));
+    assert_matches!(two.node().report_unreachable(4), Err(NodeError::UnknownPeer { peer: 4, .. }));
+    assert_matches!(two.node().report_snapshot(2, true), Err(NodeError::UnknownPeer { peer: 2, .. }));
 }
 
 #[test]
@@ -92,7 +94,7 @@ fn heartbeat_beyond_log_reports_lost_entries() {
     let mut m = message(MessageType::MsgHeartbeat, 1, 2, 3);
     m.commit = 5;
     let lost = two.node().step(m);
-    assert!(matches!(lost, Err(NodeError::LostEntries { from: 1, commit: 5, last: 0, .. })), "{lost:?}");
+    assert_matches!(lost, Err(NodeError::LostEntries { from: 1, commit: 5, last: 0, .. }));
     let status = two.node().status();
     assert_eq!((status.term, status.commit), (3, 0), "the node adopts the term but not the commit index");
     drop(two.node().drive().unwrap());
@@ -178,12 +180,12 @@ fn oversized_entry_is_refused_by_leader_and_follower() {
     let mut group = Group::new(&[1, 2]);
     group.elect(1);
     let large = vec![0; (8 << 20) + 1];
-    assert!(matches!(group.node(1).propose(large.clone(), SOON), Err(NodeError::EntryTooLarge { .. })));
+    assert_matches!(group.node(1).propose(large.clone(), SOON), Err(NodeError::EntryTooLarge { .. }));
     let mut m = message(MessageType::MsgAppend, 1, 2, 9);
     let mut e = entry(1, 9);
     e.data = large.into();
     m.set_entries(vec![e].into());
-    assert!(matches!(group.node(2).step(m), Err(NodeError::EntryTooLarge { .. })));
+    assert_matches!(group.node(2).step(m), Err(NodeError::EntryTooLarge { .. }));
 }
 
 #[test]
@@ -200,7 +202,7 @@ fn full_batch_returns_busy() {
             Err(e) => break e,
         }
     };
-    assert!(matches!(busy, NodeError::Busy { .. }), "{busy}");
+    assert_matches!(busy, NodeError::Busy { .. });
     group.settle();
     open.push(group.propose(1, b"room again"));
     group.settle();
@@ -216,7 +218,7 @@ fn entry_above_batch_limit_is_refused() {
     one.settle();
     let most = one.log().wal().max_batch_size() - 1024 - 4 - 24;
     let over = one.node().propose(vec![0; most as usize + 1], SOON).unwrap_err();
-    assert!(matches!(over, NodeError::EntryTooLarge { max, .. } if max == most + 24), "{over}");
+    assert_matches!(over, NodeError::EntryTooLarge { max, .. } if max == most + 24);
     let mut open = vec![one.node().propose(vec![0; most as usize], SOON).unwrap()];
     one.settle();
     // Fill the batch with proposals of various sizes.
@@ -227,7 +229,7 @@ fn entry_above_batch_limit_is_refused() {
                 Err(e) => break e,
             }
         };
-        assert!(matches!(busy, NodeError::Busy { .. }), "{busy}");
+        assert_matches!(busy, NodeError::Busy { .. });
         one.settle();
     }
     assert!(open.into_iter().all(|p| p.wait().is_ok()));
@@ -238,14 +240,14 @@ fn node_id_zero_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     assert!(RaftOptions::new().first_start(true).node_id(0).open(dir.path()).is_err());
     let mut one = Member::new(1, &[1], &[]);
-    assert!(matches!(one.start(NodeConfig::new(0)), Err(NodeError::InvalidConfig { .. })));
+    assert_matches!(one.start(NodeConfig::new(0)), Err(NodeError::InvalidConfig { .. }));
 }
 
 #[test]
 fn directory_of_other_node_is_refused() {
     let mut one = Member::new(1, &[1, 2], &[]);
     let wrong = one.start(NodeConfig::new(2));
-    assert!(matches!(wrong, Err(NodeError::WrongDirectory { configured: 2, log: Some(1), .. })), "{wrong:?}");
+    assert_matches!(wrong, Err(NodeError::WrongDirectory { configured: 2, log: Some(1), .. }));
 
     let dir = tempfile::tempdir().unwrap();
     drop(open_log(1, dir.path(), &Default::default(), SMALL));
@@ -268,7 +270,7 @@ fn invalid_timings_and_limits_are_refused() {
         config.clone().max_uncommitted_size(1),
     ] {
         let refused = one.start(bad);
-        assert!(matches!(refused, Err(NodeError::InvalidConfig { group: GROUP, .. })), "{refused:?}");
+        assert_matches!(refused, Err(NodeError::InvalidConfig { group: GROUP, .. }));
     }
     one.start(config.heartbeat_tick(2).election_tick(20)).unwrap();
 }
@@ -295,7 +297,7 @@ fn invalid_conf_changes_are_refused() {
     group.elect(1);
     let mut refused = |change: ConfChangeV2| {
         let result = group.node(1).propose_conf_change(change, SOON);
-        assert!(matches!(result, Err(NodeError::ConfChangeRefused { .. })), "{result:?}");
+        assert_matches!(result, Err(NodeError::ConfChangeRefused { .. }));
     };
     refused(change(1, ConfChangeType::RemoveNode));
     refused(change(1, ConfChangeType::AddLearnerNode));
@@ -321,9 +323,9 @@ fn out_of_order_applied_is_refused() {
     one.slow = true;
     one.settle();
     let beyond = one.node().report_applied(7);
-    assert!(matches!(beyond, Err(NodeError::AppliedOutOfOrder { index: 7, applied: 1, handed_out: 6, .. })));
+    assert_matches!(beyond, Err(NodeError::AppliedOutOfOrder { index: 7, applied: 1, handed_out: 6, .. }));
     one.node().report_applied(4).unwrap();
-    assert!(matches!(one.node().report_applied(3), Err(NodeError::AppliedOutOfOrder { index: 3, .. })));
+    assert_matches!(one.node().report_applied(3), Err(NodeError::AppliedOutOfOrder { index: 3, .. }));
     one.node().report_applied(4).unwrap();
     one.node().report_applied(6).unwrap();
 }

@@ -1,6 +1,8 @@
 //! A node that joins a group is created without members, waits for its first snapshot, and is then
 //! a member like any other.
 
+use std::assert_matches;
+
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, Message, MessageType,
 };
@@ -45,7 +47,7 @@ fn accepts_no_entries_before_first_snapshot() {
     let status = group.node(4).status();
     assert_eq!((status.last, status.commit, status.leader), (0, 0, Some(1)));
     // The new node follows the leader, and neither campaigns nor disrupts the group.
-    assert!(matches!(group.node(4).campaign(), Err(NodeError::NotNow { .. })));
+    assert_matches!(group.node(4).campaign(), Err(NodeError::NotNow { .. }));
     for _ in 0..100 {
         group.node(4).tick().unwrap();
     }
@@ -74,7 +76,7 @@ fn joins_by_snapshot_and_survives_restart() {
     group.elect(4);
     let open = group.propose(4, b"from the newcomer");
     group.settle();
-    assert!(matches!(open.outcome(), Some(Ok(_))));
+    assert_matches!(open.outcome(), Some(Ok(_)));
     assert_eq!(group.commands(1), group.commands(4));
 }
 

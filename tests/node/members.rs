@@ -1,5 +1,6 @@
 //! What a node needs to take a checkpoint, or to take over.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::eraftpb::Message;
@@ -52,10 +53,7 @@ fn a_checkpoint_at_an_uncommitted_entry_is_refused() {
     settle(&mut leader, |_| {});
     let storage = leader.storage();
     let refused = storage.checkpoint(2, &conf(&[1, 2]), b"x", 0);
-    assert!(
-        matches!(refused, Err(seawall::raft::Error::AppliedBeyondCommit { index: 2, .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(seawall::raft::Error::AppliedBeyondCommit { index: 2, .. }));
     storage.checkpoint(1, &conf(&[1, 2]), b"", 0).unwrap();
 }
 

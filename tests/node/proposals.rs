@@ -1,5 +1,6 @@
 //! Every proposal and read request ends with an explicit outcome.
 
+use std::assert_matches;
 use std::future::Future;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -30,14 +31,14 @@ fn completes_when_applied() {
 fn follower_returns_leader_hint() {
     let mut group = Group::new(&[1, 2, 3]);
     let nobody = group.node(2).propose(b"a".to_vec(), SOON);
-    assert!(matches!(nobody, Err(NodeError::NotLeader { group: GROUP, leader: None })), "{nobody:?}");
+    assert_matches!(nobody, Err(NodeError::NotLeader { group: GROUP, leader: None }));
     group.elect(1);
     let result = group.node(2).propose(b"a".to_vec(), SOON);
-    assert!(matches!(result, Err(NodeError::NotLeader { leader: Some(1), .. })), "{result:?}");
+    assert_matches!(result, Err(NodeError::NotLeader { leader: Some(1), .. }));
     let result = group.node(2).propose_conf_change(ConfChangeV2::default(), SOON);
-    assert!(matches!(result, Err(NodeError::NotLeader { leader: Some(1), .. })), "{result:?}");
+    assert_matches!(result, Err(NodeError::NotLeader { leader: Some(1), .. }));
     let result = group.node(2).transfer_leader(3);
-    assert!(matches!(result, Err(NodeError::NotLeader { leader: Some(1), .. })), "{result:?}");
+    assert_matches!(result, Err(NodeError::NotLeader { leader: Some(1), .. }));
     assert!(group.node(1).propose(b"a".to_vec(), SOON).is_ok());
 }
 
@@ -95,7 +96,7 @@ fn outcome_is_unknown_after_snapshot() {
     let mut group = Group::new(&[1, 2, 3]);
     let open = group.proposal_passed_by_a_snapshot();
     assert_eq!(group.commands(1), group.commands(2));
-    assert!(matches!(open.wait(), Err(ProposalError::Unknown { .. })));
+    assert_matches!(open.wait(), Err(ProposalError::Unknown { .. }));
 }
 
 #[test]
@@ -105,7 +106,7 @@ fn times_out_without_ticks() {
     group.cut = [1].into();
     let begun = Instant::now();
     let open = group.node(1).propose(b"a".to_vec(), Duration::from_millis(60)).unwrap();
-    assert!(matches!(open.wait(), Err(ProposalError::TimedOut { group: GROUP })));
+    assert_matches!(open.wait(), Err(ProposalError::TimedOut { group: GROUP }));
     assert!(begun.elapsed() >= Duration::from_millis(60));
 }
 
@@ -118,7 +119,7 @@ fn tick_expires_proposals() {
     let long = group.node(1).propose(b"b".to_vec(), SOON).unwrap();
     std::thread::sleep(Duration::from_millis(10));
     group.node(1).tick().unwrap();
-    assert!(matches!(open.outcome(), Some(Err(ProposalError::TimedOut { .. }))));
+    assert_matches!(open.outcome(), Some(Err(ProposalError::TimedOut { .. })));
     assert!(long.outcome().is_none());
     assert_eq!(group.node(1).status().pending_proposals, 1);
     // A proposal that timed out can still commit.
@@ -135,7 +136,7 @@ fn proposal_is_a_future() {
     let mut cx = Context::from_waker(Waker::noop());
     assert!(open.as_mut().poll(&mut cx).is_pending());
     group.settle();
-    assert!(matches!(open.as_mut().poll(&mut cx), Poll::Ready(Ok(_))));
+    assert_matches!(open.as_mut().poll(&mut cx), Poll::Ready(Ok(_)));
 }
 
 #[test]
@@ -149,7 +150,7 @@ fn fails_when_node_is_dropped() {
     let open = group.propose(1, b"a");
     group.member(1).gate.open();
     group.member(1).stop();
-    assert!(matches!(open.wait(), Err(ProposalError::NodeGone { group: GROUP })));
+    assert_matches!(open.wait(), Err(ProposalError::NodeGone { group: GROUP }));
 }
 
 #[test]
@@ -159,7 +160,7 @@ fn dropped_during_leader_transfer() {
     group.cut = [2].into();
     group.node(1).transfer_leader(2).unwrap();
     let result = group.node(1).propose(b"a".to_vec(), SOON);
-    assert!(matches!(result, Err(NodeError::Dropped { .. })), "{result:?}");
+    assert_matches!(result, Err(NodeError::Dropped { .. }));
 }
 
 #[test]
@@ -182,7 +183,7 @@ fn dropped_above_uncommitted_limit() {
     let _first = group.propose(1, &[0; 900_000]);
     group.settle();
     let result = group.node(1).propose(vec![0; 900_000], SOON);
-    assert!(matches!(result, Err(NodeError::Dropped { .. })), "{result:?}");
+    assert_matches!(result, Err(NodeError::Dropped { .. }));
 }
 
 /// Each run of a node restarts its proposal counter, so the entry's context must also identify the
@@ -271,13 +272,13 @@ fn removed_leader_steps_down() {
     assert!(!group.node(2).is_leader());
     assert!(!group.node(2).conf_state().get_voters().contains(&2));
     group.settle();
-    assert!(matches!(group.node(2).campaign(), Err(NodeError::NotNow { .. })));
+    assert_matches!(group.node(2).campaign(), Err(NodeError::NotNow { .. }));
 }
 
 #[test]
 fn read_index_needs_quorum() {
     let mut group = Group::new(&[1, 2, 3]);
-    assert!(matches!(group.node(2).read_index(SOON), Err(NodeError::NotLeader { leader: None, .. })));
+    assert_matches!(group.node(2).read_index(SOON), Err(NodeError::NotLeader { leader: None, .. }));
     group.elect(1);
     let open = group.propose(1, b"a");
     group.settle();
@@ -360,7 +361,7 @@ fn removed_node_is_notified_and_refuses_reads() {
     assert_eq!(status.membership, Membership::None, "{status}");
     assert!(group.member(3).removed && !group.member(2).removed && !group.member(1).removed);
     assert_eq!(group.member(3).failed_reads, [(asked, ReadError::Removed { group: GROUP })]);
-    assert!(matches!(group.node(3).read_index(SOON), Err(NodeError::NotNow { .. })));
+    assert_matches!(group.node(3).read_index(SOON), Err(NodeError::NotNow { .. }));
     group.member(3).removed = false;
     group.tick();
     assert!(!group.member(3).removed, "the removal must be reported only once");

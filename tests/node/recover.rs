@@ -1,6 +1,7 @@
 //! Recovery from a permanently lost quorum. The survivors keep every acknowledged entry that any of
 //! them has. An unsafe recovery is refused and changes nothing.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -61,7 +62,7 @@ fn restart(group: &mut Group) {
 /// background.
 fn caught_up(group: &mut Group, ids: &[u64]) {
     let begun = Instant::now();
-    while begun.elapsed() < Duration::from_secs(60) {
+    while begun.elapsed() < Duration::from_mins(1) {
         let commit = ids.iter().map(|id| group.node(*id).status().commit).max();
         if ids.iter().all(|id| Some(group.node(*id).status().applied) == commit) {
             return;
@@ -138,7 +139,7 @@ fn two_of_five_keep_acknowledged_entries() {
     group.elect(1);
     let added = group.node(1).propose_conf_change(change(7, ConfChangeType::AddLearnerNode), SOON).unwrap();
     group.settle();
-    assert!(matches!(added.outcome(), Some(Ok(_))));
+    assert_matches!(added.outcome(), Some(Ok(_)));
     let trace = group.member(3).log().group(GROUP).unwrap().recovered().forced_conf.unwrap();
     assert_eq!((trace.before.voters.len(), trace.after.voters.clone()), (5, vec![1, 3]));
     assert!(trace.unix_time > 1_600_000_000);
@@ -383,11 +384,11 @@ fn quorum_check_covers_uncommitted_changes() {
     let survey = survey(dir.path());
     let replica = survey.replica(GROUP).unwrap();
     let refused = |voters: &[u64]| replica.recovery(&NewMembers::voters(voters.to_vec())).unwrap_err();
-    assert!(matches!(refused(&[1, 2, 4]), RecoverError::QuorumRemains { .. }));
+    assert_matches!(refused(&[1, 2, 4]), RecoverError::QuorumRemains { .. });
     // Node 3 votes until its removal is committed.
-    assert!(matches!(refused(&[1, 2, 3]), RecoverError::QuorumRemains { .. }));
+    assert_matches!(refused(&[1, 2, 3]), RecoverError::QuorumRemains { .. });
     // Node 3 cannot be a new voter, because it would stop on applying its own removal.
-    assert!(matches!(refused(&[1, 3]), RecoverError::NotMembers { ids, .. } if ids == [3]));
+    assert_matches!(refused(&[1, 3]), RecoverError::NotMembers { ids, .. } if ids == [3]);
     // Two are a majority of three, and not of four.
     let recovery = replica.recovery(&NewMembers::voters([1, 2])).unwrap();
     survey.apply(&[recovery], None).unwrap();
@@ -449,19 +450,19 @@ fn unsafe_recovery_is_refused() {
     let replica = survey.replica(GROUP).unwrap();
     let refused = |members: NewMembers| replica.recovery(&members).unwrap_err();
     let e = refused(NewMembers::voters([]));
-    assert!(matches!(e, RecoverError::NoVoters { group: GROUP }), "{e:?}");
+    assert_matches!(e, RecoverError::NoVoters { group: GROUP });
     let e = refused(NewMembers::voters([1, 8]));
-    assert!(matches!(&e, RecoverError::NotMembers { ids, .. } if *ids == [8]), "{e:?}");
+    assert_matches!(&e, RecoverError::NotMembers { ids, .. } if *ids == [8]);
     let e = refused(NewMembers::voters([2]));
-    assert!(matches!(&e, RecoverError::NodeIsNoVoter { node: 1, .. }), "{e:?}");
+    assert_matches!(&e, RecoverError::NodeIsNoVoter { node: 1, .. });
     let e = refused(NewMembers::voters([1, 3]));
-    assert!(matches!(&e, RecoverError::QuorumRemains { .. }), "{e:?}");
+    assert_matches!(&e, RecoverError::QuorumRemains { .. });
     for learners in [[2], [8]] {
         let e = refused(NewMembers::voters([1]).drop_learners(learners));
-        assert!(matches!(&e, RecoverError::NotLearners { ids, .. } if *ids == learners), "{e:?}");
+        assert_matches!(&e, RecoverError::NotLearners { ids, .. } if *ids == learners);
     }
     let e = refused(NewMembers::voters([1, 6]).drop_learners([6]));
-    assert!(matches!(&e, RecoverError::NotLearners { .. }), "{e:?}");
+    assert_matches!(&e, RecoverError::NotLearners { .. });
     assert!(survey.replica(GROUP + 1).is_none());
     // A member that never got its first snapshot.
     let empty = TempDir::new().unwrap();
@@ -470,12 +471,12 @@ fn unsafe_recovery_is_refused() {
     log.close().unwrap();
     let e =
         self::survey(empty.path()).replica(GROUP).unwrap().recovery(&NewMembers::voters([1])).unwrap_err();
-    assert!(matches!(&e, RecoverError::NotMembers { ids, .. } if *ids == [1]), "{e:?}");
+    assert_matches!(&e, RecoverError::NotMembers { ids, .. } if *ids == [1]);
     // The log is open in a running node.
     let recovery = replica.recovery(&NewMembers::voters([1])).unwrap();
     let log = RaftLog::open(dir.path()).unwrap();
     let e = survey.apply(std::slice::from_ref(&recovery), None).unwrap_err();
-    assert!(matches!(e, RecoverError::Storage(Error::Log(LogError::Locked { .. }))), "{e:?}");
+    assert_matches!(e, RecoverError::Storage(Error::Log(LogError::Locked { .. })));
     // The group changed after the survey.
     let mut batch = log.batch();
     batch.append(GROUP, &[entry(2, 3, None)]).unwrap();
@@ -500,7 +501,7 @@ fn unpinned_directory_needs_node_id() {
     log.create_group(GROUP, conf(&[1, 2, 3], &[])).unwrap();
     log.close().unwrap();
     let e = survey(dir.path()).replica(GROUP).unwrap().recovery(&NewMembers::voters([1])).unwrap_err();
-    assert!(matches!(e, RecoverError::NodeUnknown { group: GROUP }), "{e:?}");
+    assert_matches!(e, RecoverError::NodeUnknown { group: GROUP });
     let named = Survey::of(&disk(dir.path()), &RaftOptions::new().node_id(1)).unwrap();
     assert_eq!(named.node(), Some(1));
     let recovery = named.replica(GROUP).unwrap().recovery(&NewMembers::voters([1])).unwrap();

@@ -1,5 +1,6 @@
 //! A `Node` restarts with values that raft accepts, and with its previous configuration.
 
+use std::assert_matches;
 use std::io::Write as _;
 
 use raft::Storage as _;
@@ -158,7 +159,7 @@ fn compaction_beyond_applied_is_refused() {
     let data = one.snapshot_data();
     one.node().save_snapshot(5, data).unwrap();
     let beyond = one.node().compact(6);
-    assert!(matches!(beyond, Err(NodeError::BadIndex { what: "compaction", index: 6, .. })), "{beyond:?}");
+    assert_matches!(beyond, Err(NodeError::BadIndex { what: "compaction", index: 6, .. }));
     assert_eq!(one.node().status().first, 1);
     one.node().compact(5).unwrap();
     assert_eq!(one.node().status().first, 6);
@@ -169,10 +170,10 @@ fn compaction_beyond_applied_is_refused() {
 #[test]
 fn compaction_beyond_snapshot_is_refused() {
     let mut one = one_with(5);
-    assert!(matches!(one.node().compact(1), Err(NodeError::BadIndex { index: 1, .. })));
+    assert_matches!(one.node().compact(1), Err(NodeError::BadIndex { index: 1, .. }));
     let data = one.snapshot_data();
     one.node().save_snapshot(3, data).unwrap();
-    assert!(matches!(one.node().compact(4), Err(NodeError::BadIndex { index: 4, .. })));
+    assert_matches!(one.node().compact(4), Err(NodeError::BadIndex { index: 4, .. }));
     one.node().compact(3).unwrap();
 }
 
@@ -181,11 +182,11 @@ fn unapplied_or_older_snapshot_is_refused() {
     let mut one = one_with(5);
     for index in [0, 6] {
         let wrong = one.node().save_snapshot(index, b"");
-        assert!(matches!(wrong, Err(NodeError::BadIndex { what: "snapshot", .. })), "{wrong:?}");
+        assert_matches!(wrong, Err(NodeError::BadIndex { what: "snapshot", .. }));
     }
     one.node().save_snapshot(4, b"").unwrap();
     for index in [3, 4] {
-        assert!(matches!(one.node().save_snapshot(index, b""), Err(NodeError::BadIndex { .. })));
+        assert_matches!(one.node().save_snapshot(index, b""), Err(NodeError::BadIndex { .. }));
     }
     one.node().save_snapshot(5, b"").unwrap();
 }

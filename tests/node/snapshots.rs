@@ -2,11 +2,11 @@
 //! durable state machine before the log, compaction holds, and the deadline for unreported
 //! transfers.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft::Storage as _;
@@ -158,7 +158,7 @@ fn aborted_transfer_is_retried() {
     let mut heartbeat = snapshot.message().clone();
     heartbeat.set_msg_type(MessageType::MsgHeartbeat);
     let not_one = group.node(3).receive_snapshot(heartbeat).unwrap_err();
-    assert!(matches!(not_one, NodeError::Refused { .. }), "{not_one}");
+    assert_matches!(not_one, NodeError::Refused { .. });
     // Dropping the sender with bytes left counts as a failure at the next tick, and the snapshot is
     // resent.
     drop(snapshot);
@@ -220,7 +220,7 @@ fn an_outdated_snapshot_is_answered_with_the_commit_index() {
     group.settle();
 
     let refused = group.node(3).receive_snapshot(message).unwrap_err();
-    assert!(matches!(refused, NodeError::Storage(Error::SnapshotOutOfDate { .. })), "{refused}");
+    assert_matches!(refused, NodeError::Storage(Error::SnapshotOutOfDate { .. }));
     let answers = group.member(3).settle();
     let answers: Vec<_> = answers.iter().map(|m| (m.get_msg_type(), m.to, m.index, m.reject)).collect();
     assert_eq!(answers, [(MessageType::MsgAppendResponse, 1, index + 1, false)]);
@@ -595,7 +595,7 @@ fn state_machine_installs_before_log() {
     meta.index = index + 5;
     meta.term = 1;
     meta.set_conf_state(members());
-    assert!(matches!(services[2].node().step(other), Err(NodeError::NotNow { .. })));
+    assert_matches!(services[2].node().step(other), Err(NodeError::NotNow { .. }));
     // `report_applied` alone does not complete the installation.
     services[2].node().report_applied(index).unwrap();
     settle(&mut services, &[]);
@@ -680,7 +680,7 @@ fn proposal_superseded_by_snapshot_is_unknown() {
         tick(&mut services, &[]);
     }
     let outcome = open.outcome().unwrap().unwrap_err();
-    assert!(matches!(outcome, ProposalError::Unknown { index: at, .. } if at == index), "{outcome}");
+    assert_matches!(outcome, ProposalError::Unknown { index: at, .. } if at == index);
     assert_eq!(services[0].node().status().applied, services[leader].node().status().applied);
 }
 
@@ -730,7 +730,7 @@ fn state_machine_ahead_of_wiped_log_is_refused() {
     std::fs::create_dir(&dir).unwrap();
     services[0].open().create_group(GROUP, members()).unwrap();
     let refused = services[0].start().unwrap_err();
-    assert!(matches!(refused, NodeError::Storage(Error::AppliedOutOfRange { .. })), "{refused}");
+    assert_matches!(refused, NodeError::Storage(Error::AppliedOutOfRange { .. }));
 }
 
 #[test]
@@ -739,14 +739,14 @@ fn durable_state_machine_position_is_required() {
     service.running = None;
     let log = service.open();
     let refused = Node::new(NodeConfig::new(1), log.group(GROUP).unwrap()).unwrap_err();
-    assert!(matches!(refused, NodeError::InvalidConfig { .. }), "{refused}");
+    assert_matches!(refused, NodeError::InvalidConfig { .. });
     assert!(refused.to_string().contains("state_machine"), "{refused}");
     // A group that keeps snapshot files refuses durably-applied reports.
     let mut group = Group::new(&[1]);
     group.elect(1);
     group.settle();
     let kept = group.node(1).report_durably_applied(1).unwrap_err();
-    assert!(matches!(kept, NodeError::Storage(Error::SnapshotsAreKept { group: GROUP })), "{kept}");
+    assert_matches!(kept, NodeError::Storage(Error::SnapshotsAreKept { group: GROUP }));
 }
 
 #[test]

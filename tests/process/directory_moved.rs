@@ -1,5 +1,6 @@
 //! W14: a log keeps using the directory that it opened, even if its path later resolves elsewhere.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ fn w14_relative_path_survives_chdir() {
     std::env::set_current_dir(there.path()).unwrap();
     append_200(&wal);
     let error = options().open(here.path().join("hello.log")).unwrap_err();
-    assert!(matches!(error, Error::Locked { .. }));
+    assert_matches!(error, Error::Locked { .. });
     // Messages name the original path.
     let debug = format!("{wal:?}");
     assert!(debug.contains(&format!("{original:?}")), "{debug}");

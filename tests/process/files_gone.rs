@@ -97,7 +97,7 @@ fn settled(wal: &Wal, dir: &Path) {
     let files =
         || fs::read_dir(dir).unwrap().filter(|e| e.as_ref().unwrap().path().extension().is_some()).count();
     while files() <= wal.segments().len() || wal.segments().iter().any(|s| s.sealed && s.footer_bytes == 0) {
-        assert!(begun.elapsed() < Duration::from_secs(60));
+        assert!(begun.elapsed() < Duration::from_mins(1));
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -171,7 +171,7 @@ fn detected_periodically_and_at_close() {
         drop(wal.append(b"second"));
         let begun = Instant::now();
         while wal.health().is_healthy() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "{case}: the log still reports healthy");
+            assert!(begun.elapsed() < Duration::from_mins(1), "{case}: the log still reports healthy");
             std::thread::sleep(Duration::from_millis(10));
         }
         names(&wal.append(b"third").unwrap_err(), &superblock, case);

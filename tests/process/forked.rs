@@ -357,7 +357,7 @@ mod raft_layer {
         let log = RaftOptions::new()
             .first_start(true)
             .node_id(1)
-            .wal(options().idle_marker(Duration::from_secs(600)))
+            .wal(options().idle_marker(Duration::from_mins(10)))
             .purge_in_background(1 << 30)
             .open(dir.path())
             .unwrap();
@@ -422,7 +422,7 @@ mod raft_layer {
                 node_refused(node.wait_durable().map(drop));
                 node_refused(node.propose(b"x".to_vec(), Duration::from_secs(1)).map(drop));
                 node_refused(node.campaign());
-                node_refused(node.read_index(Duration::from_secs(60)).map(drop));
+                node_refused(node.read_index(Duration::from_mins(1)).map(drop));
                 node_refused(node.report_applied(1));
                 node_refused(node.compact(1));
                 node.set_waker(Waker::noop());

@@ -24,7 +24,7 @@ fn sleeps(name: &str) -> u64 {
         // A thread may end meanwhile.
         let own = |path: &PathBuf| read_to_string(path.join("comm")).is_ok_and(|comm| comm.trim() == name);
         let Some(thread) = threads.find(own) else {
-            assert!(begun.elapsed() < Duration::from_secs(60), "no thread {name}");
+            assert!(begun.elapsed() < Duration::from_mins(1), "no thread {name}");
             continue;
         };
         let status = read_to_string(thread.join("status")).unwrap();
@@ -45,7 +45,7 @@ fn of_both() -> [u64; 2] {
 fn fall_idle(wal: &Wal) {
     let begun = Instant::now();
     while wal.stats().segments_prepared < 2 || wal.stats().markers == 0 {
-        assert!(begun.elapsed() < Duration::from_secs(60));
+        assert!(begun.elapsed() < Duration::from_mins(1));
         std::thread::sleep(Duration::from_millis(10));
     }
     std::thread::sleep(15 * SLOW);
@@ -80,7 +80,7 @@ fn threads_wake_rarely() {
         if after == before {
             break after;
         }
-        assert!(begun.elapsed() < Duration::from_secs(60), "an idle log wakes its threads");
+        assert!(begun.elapsed() < Duration::from_mins(1), "an idle log wakes its threads");
     };
 
     // One caller commits for a while, within one segment: the committer checks every few

@@ -18,7 +18,7 @@ const KEPT: u8 = 1;
 /// Without threads, footers and recycling are complete when a call returns.
 fn options() -> Options {
     let options = Options::new().segment_size(32 << 10).spare_segments(8);
-    options.threads(false).idle_marker(Duration::from_secs(3600))
+    options.threads(false).idle_marker(Duration::from_hours(1))
 }
 
 /// Fills a few segments, and returns their records.

@@ -1,6 +1,8 @@
 //! The effects of signals and of process limits on descriptors, address space and file size.
 //! `real_system/injected.rs` covers other system call failures.
 
+use std::assert_matches;
+
 use seawall::{Error, Options, Wal, verify};
 use seawall_test_support::process::{Limit, address_space, alone, ignore_file_size_signal, interrupt_every};
 use seawall_test_support::raw_records;
@@ -232,11 +234,11 @@ fn an_oversized_raft_entry_is_rejected_without_being_copied() {
     Limit::AddressSpace.set(address_space() + (100 << 20));
     let mut batch = log.batch();
     batch.append(1, std::slice::from_ref(&entry)).unwrap();
-    assert!(matches!(log.commit(batch), Err(RaftError::Log(Error::RecordTooLarge { .. }))));
+    assert_matches!(log.commit(batch), Err(RaftError::Log(Error::RecordTooLarge { .. })));
     entry.context = std::mem::take(&mut entry.data);
     let mut batch = log.batch();
     batch.append(1, std::slice::from_ref(&entry)).unwrap();
-    assert!(matches!(log.commit(batch), Err(RaftError::Log(Error::RecordTooLarge { .. }))));
+    assert_matches!(log.commit(batch), Err(RaftError::Log(Error::RecordTooLarge { .. })));
 
     // Each entry is within the limit, and the batch is not.
     entry.context = Default::default();
@@ -247,7 +249,7 @@ fn an_oversized_raft_entry_is_rejected_without_being_copied() {
         entry.index = index;
         batch.append(1, std::slice::from_ref(&entry)).unwrap();
     }
-    assert!(matches!(log.commit(batch), Err(RaftError::Log(Error::BatchTooLarge { .. }))));
+    assert_matches!(log.commit(batch), Err(RaftError::Log(Error::BatchTooLarge { .. })));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! SIGKILL during appends loses no acknowledged record, including those written without a sync, and
 //! leaves no lock behind.
 
+use std::assert_matches;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::Stdio;
@@ -118,7 +119,7 @@ fn w8_kill_releases_lock() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     let e = options().open(dir.path()).unwrap_err();
-    assert!(matches!(e, seawall::Error::Locked { .. }), "{e}");
+    assert_matches!(e, seawall::Error::Locked { .. });
     // Reading tools need no lock.
     wal.append(b"x").unwrap();
     assert!(seawall::verify(dir.path()).unwrap().is_ok());

@@ -142,7 +142,7 @@ fn open_waits_for_lock() {
         thread::sleep(Duration::from_millis(100));
         drop(earlier);
     });
-    let wal = patient.wait_for_lock(Duration::from_secs(60)).open(dir.path()).unwrap();
+    let wal = patient.wait_for_lock(Duration::from_mins(1)).open(dir.path()).unwrap();
     assert_eq!(wal.iter().count(), 1);
     ending.join().unwrap();
 }

@@ -1,5 +1,6 @@
 //! Background purging frees space and keeps the space bound. Its thread ends before the log closes.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -222,7 +223,7 @@ fn errors_are_reported_and_appends_continue() {
     // Group 1's corrupt records cannot be relocated, and the purge must not discard them.
     until("an error", || log.background_purge_error().is_some());
     let error = log.background_purge_error().unwrap();
-    assert!(matches!(error, Error::Log(seawall::Error::Corruption(_))), "{error}");
+    assert_matches!(error, Error::Log(seawall::Error::Corruption(_)));
     let mut batch = log.batch();
     batch.append(2, &[entry(last + 1, 1)]).unwrap();
     log.commit(batch).unwrap();

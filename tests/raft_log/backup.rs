@@ -1,6 +1,7 @@
 //! A backup of a Raft log is a consistent point-in-time copy of all groups and their snapshots,
 //! even during writes, snapshots, compactions and purges.
 
+use std::assert_matches;
 use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -101,7 +102,7 @@ fn snapshot_replaced_during_backup() {
     copying.unwrap();
     let copy = options().open(&target).unwrap();
     check(&copy.group(1).unwrap(), 40);
-    assert!(matches!(copy.group(1).unwrap().snapshot(0, 0).unwrap().get_metadata().index, 20 | 30));
+    assert_matches!(copy.group(1).unwrap().snapshot(0, 0).unwrap().get_metadata().index, 20 | 30);
     drop(copy);
     // Files that became obsolete meanwhile are gone once the copy is done.
     node.log().purge().unwrap();
@@ -200,7 +201,7 @@ fn the_wal_of_a_raft_log_refuses_a_backup_without_the_snapshots() {
     let above = tempfile::tempdir().unwrap();
     let target = above.path().join("backup");
     let refused = node.log().wal().backup(&target, |_| Ok(())).unwrap_err();
-    assert!(matches!(refused, seawall::Error::LeavesOutSnapshots), "{refused}");
+    assert_matches!(refused, seawall::Error::LeavesOutSnapshots);
     assert!(!target.exists());
     node.log().backup(&target).unwrap();
 }

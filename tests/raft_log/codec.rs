@@ -1,6 +1,7 @@
 //! Raft groups with a codec: the files contain no plaintext, an open without the codec is refused,
 //! and raft reads the same entries as without a codec.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 use std::path::Path;
@@ -106,9 +107,9 @@ fn files_contain_no_plaintext() {
     assert!(contains(plain.dir.path(), SECRET));
 
     let without = RaftOptions::new().create_by_default().open(node.dir.path()).unwrap_err();
-    assert!(matches!(&without, Error::Log(seawall::Error::UnknownCodec { .. })), "{without}");
+    assert_matches!(&without, Error::Log(seawall::Error::UnknownCodec { .. }));
     let other = with(xor(0x78)).open(node.dir.path()).unwrap_err();
-    assert!(matches!(&other, Error::Log(seawall::Error::Undecodable { .. })), "{other}");
+    assert_matches!(&other, Error::Log(seawall::Error::Undecodable { .. }));
     check(&with(xor(0x77)).open(node.dir.path()).unwrap());
 }
 
@@ -134,9 +135,9 @@ fn codec_is_required_even_if_open_decodes_nothing() {
     assert!(log.wal().segments().len() > 2);
     drop(log);
     let without = options(None).open(dir.path()).unwrap_err();
-    assert!(matches!(&without, Error::Log(seawall::Error::UnknownCodec { .. })), "{without}");
+    assert_matches!(&without, Error::Log(seawall::Error::UnknownCodec { .. }));
     let other = options(Some(0x78)).open(dir.path()).unwrap_err();
-    assert!(matches!(&other, Error::Log(seawall::Error::Undecodable { .. })), "{other}");
+    assert_matches!(&other, Error::Log(seawall::Error::Undecodable { .. }));
     options(Some(0x77)).open(dir.path()).unwrap();
 }
 
@@ -329,7 +330,7 @@ fn entry_above_lowered_limit_is_relocated() {
         batch.append(8, &[entry_of(3, 5001)]).unwrap();
         batch
     });
-    assert!(matches!(e, Err(Error::Log(seawall::Error::RecordTooLarge { size: 5001, max: 5000 }))), "{e:?}");
+    assert_matches!(e, Err(Error::Log(seawall::Error::RecordTooLarge { size: 5001, max: 5000 })));
 }
 
 /// The entry is small when stored, but exceeds the current size limit when decoded. It stays
@@ -387,7 +388,7 @@ fn entry_larger_than_segment_blocks_purge() {
         refused = refused.or(log.purge().err());
     }
     let refused = refused.unwrap();
-    assert!(matches!(refused, Error::Log(seawall::Error::BatchTooLarge { .. })), "{refused}");
+    assert_matches!(refused, Error::Log(seawall::Error::BatchTooLarge { .. }));
     assert!(refused.to_string().ends_with("split it, or use larger segments"), "{refused}");
     drop(log);
     let log = open(64 << 10);

@@ -28,7 +28,7 @@ fn open(disk: &SimDisk) -> Result<RaftLog, Error> {
         .block_align(8)
         .mmap(false)
         .threads(false)
-        .idle_marker(Duration::from_secs(3600));
+        .idle_marker(Duration::from_hours(1));
     RaftOptions::new()
         .create_by_default()
         .node_id(1)

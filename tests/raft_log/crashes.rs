@@ -2,6 +2,7 @@
 //! each I/O call, and run with each sync skipped, which must be detected. `crash_states` has random
 //! histories.
 
+use std::assert_matches;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ fn open(disk: &SimDisk) -> Result<RaftLog> {
 }
 
 fn options() -> RaftOptions {
-    let wal = Options::new().segment_size(24 << 10).mmap(false).idle_marker(Duration::from_secs(3600));
+    let wal = Options::new().segment_size(24 << 10).mmap(false).idle_marker(Duration::from_hours(1));
     RaftOptions::new().create_by_default().node_id(1).wal(wal).snapshot_chunk(1000)
 }
 
@@ -315,7 +316,7 @@ fn poisoned_log_refuses_writes_and_reopens() {
     disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Sync, 0), Fault::Sync(SyncFailure::DropsPages)));
     append(&log, 1, 41, 50, 2).unwrap_err();
     let poisoned = append(&log, 2, 31, 32, 2).unwrap_err();
-    assert!(matches!(poisoned, Error::Log(seawall::Error::Poisoned { .. })), "{poisoned}");
+    assert_matches!(poisoned, Error::Log(seawall::Error::Poisoned { .. }));
     save(&log, 1, 35).unwrap_err();
     log.purge().unwrap_err();
     drop(log);

@@ -1,6 +1,7 @@
 //! Encryption of a Raft log: snapshots, rotation, and corruption, which a missing key must never be
 //! taken for. `wal/encryption.rs` covers the layers below.
 
+use std::assert_matches;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,7 +20,7 @@ const CHUNK: usize = 4096;
 
 fn with(encryption: Encryption) -> RaftOptions {
     // Without marker blocks, the layout of the segments does not depend on timing.
-    let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_secs(3600));
+    let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_hours(1));
     options().wal(wal.encryption(encryption))
 }
 
@@ -149,7 +150,7 @@ fn a_plain_file_cannot_take_the_place_of_an_encrypted_snapshot() {
         let file = snapshot_file(dir);
         std::fs::write(&file, plain_forgery(&std::fs::read(&file).unwrap())).unwrap();
         let read = with(keys).open(dir).unwrap().group(7).unwrap().snapshot_data();
-        assert!(matches!(read, Err(Error::Log(seawall::Error::NotAuthentic { .. }))), "{read:?}");
+        assert_matches!(read, Err(Error::Log(seawall::Error::NotAuthentic { .. })));
         assert_eq!(verify(dir).unwrap().verdict(), Verdict::Damaged);
     }
 }
@@ -288,7 +289,7 @@ fn a_corrupt_entry_is_found_and_replaced() {
         assert_eq!(node.log().key_usage().unwrap().keys, ids(&[1]));
         assert_eq!(node.group(7).find_corrupt_entries().unwrap(), [(30, 2)]);
         let refused = node.log().reencrypt().unwrap_err();
-        assert!(matches!(refused, Error::Log(seawall::Error::Corruption(_))), "{refused}");
+        assert_matches!(refused, Error::Log(seawall::Error::Corruption(_)));
 
         let mut longer = entry(30, 2);
         longer.data = [&longer.data[..], b"!"].concat().into();
@@ -319,7 +320,7 @@ fn reencrypt_fails_while_a_quarantined_file_needs_the_old_key() {
     let refused = node.log().reencrypt().unwrap_err();
     let is_named =
         |c: &seawall::error::Corruption| c.hit.iter().any(|hit| (hit.stream, hit.first) == (7, 30));
-    assert!(matches!(&refused, Error::Log(seawall::Error::Corruption(c)) if is_named(c)), "{refused}");
+    assert_matches!(&refused, Error::Log(seawall::Error::Corruption(c)) if is_named(c));
     assert!(node.group(7).replace_entry(&entry(30, 2)).unwrap());
     assert_eq!(node.log().reencrypt().unwrap().keys, ids(&[3]));
 }

@@ -66,12 +66,12 @@ fn only_a_declared_first_start_creates_a_log() {
             [RaftLog::open(dir), undeclared.clone().open(dir), undeclared.first_start(false).open(dir)]
         {
             let refused = opened.unwrap_err();
-            assert!(matches!(refused, Error::NoLog { .. }), "{refused}");
+            assert_matches!(refused, Error::NoLog { .. });
             assert!(refused.to_string().contains("`RaftOptions::first_start`"), "{refused}");
         }
     }
     assert!(!missing.exists());
-    assert!(matches!(options().open_on(Arc::new(SimDisk::new())), Err(Error::NoLog { .. })));
+    assert_matches!(options().open_on(Arc::new(SimDisk::new())), Err(Error::NoLog { .. }));
 
     let declared = RaftOptions::new().first_start(true).wal(Options::new());
     declared.clone().open(&missing).unwrap().create_group(7, conf(&[1])).unwrap();
@@ -115,7 +115,7 @@ fn no_driver_starts_on_a_copy_of_another_member() {
     assert_eq!(log.group(7).unwrap().recovered().vote, 1);
     assert_belongs_to(start(&log, 7, 2), 3);
     let refused = Node::new(NodeConfig::new(2), log.group(7).unwrap());
-    assert!(matches!(refused, Err(NodeError::WrongDirectory { log: Some(3), .. })), "{refused:?}");
+    assert_matches!(refused, Err(NodeError::WrongDirectory { log: Some(3), .. }));
 
     drop(start(&log, 7, 3).unwrap());
     Node::new(NodeConfig::new(3), log.group(7).unwrap()).unwrap();

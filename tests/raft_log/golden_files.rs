@@ -279,7 +279,7 @@ fn recovered() -> tempfile::TempDir {
 /// Copies the files of an open log, which simulates a kill: the newest blocks are unconfirmed, and
 /// a snapshot is half written.
 fn killed() -> Files {
-    let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_secs(3600));
+    let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_hours(1));
     let node = Node::with(options().wal(wal));
     for id in [1, 2] {
         node.create(id);

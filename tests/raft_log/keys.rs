@@ -1,6 +1,8 @@
 //! Keys and merged batches in a Raft log. The model and the crash sweep have keys in random
 //! histories.
 
+use std::assert_matches;
+
 use raft::Storage;
 use seawall::raft::{Error, KeyScope, ScanOrder};
 use seawall_test_support::raft::*;
@@ -16,7 +18,7 @@ fn compaction_and_snapshots_leave_keys_alone() {
     node.reopen();
     assert_eq!(node.log().scan(7, .., ScanOrder::Descending, 9).unwrap()[0].value, b"address");
     node.log().remove_group(7).unwrap();
-    assert!(matches!(node.log().get(7, b"peer/2"), Err(Error::NoSuchGroup { group: 7 })));
+    assert_matches!(node.log().get(7, b"peer/2"), Err(Error::NoSuchGroup { group: 7 }));
     assert_eq!(node.log().get(KeyScope::Log, b"store").unwrap().unwrap(), b"1");
 }
 
@@ -48,8 +50,8 @@ fn a_merged_batch_validates_against_both_parts() {
         let (mut batch, mut other) = if writer_first { (writer, applier) } else { (applier, writer) };
         batch.merge(&mut other).unwrap();
         assert!(other.is_empty());
-        assert!(matches!(batch.set_commit(7, 40), Err(Error::CommitFalls { current: 41, .. })));
-        assert!(matches!(batch.compact(7, 26), Err(Error::CompactBeyondApplied { applied: 25, .. })));
+        assert_matches!(batch.set_commit(7, 40), Err(Error::CommitFalls { current: 41, .. }));
+        assert_matches!(batch.compact(7, 26), Err(Error::CompactBeyondApplied { applied: 25, .. }));
         batch.set_applied(7, 41, 3).unwrap();
         log.commit(batch).unwrap();
         drop(other);
@@ -123,7 +125,7 @@ fn the_wal_below_groups_refuses_appends_releases_and_checkpoints() {
             wal.checkpoint(wal.iter().next().unwrap().unwrap().lsn()).unwrap_err(),
         ];
         for refused in refusals {
-            assert!(matches!(refused, Error::OwnedByGroups), "{refused}");
+            assert_matches!(refused, Error::OwnedByGroups);
         }
         wal.sync().unwrap();
         assert_eq!(wal.iter().count(), records);

@@ -97,7 +97,7 @@ fn an_unmounted_volume_is_not_taken_for_a_first_start() {
     std::fs::rename(&dir, &volume).unwrap();
     let refuse = || {
         let refused = migrate().unwrap_err();
-        assert!(matches!(refused, MigrationError::AlreadyMigrated { .. }), "{refused}");
+        assert_matches!(refused, MigrationError::AlreadyMigrated { .. });
     };
     refuse();
     assert!(!dir.exists());
@@ -183,7 +183,7 @@ fn an_old_store_that_was_used_again_is_refused() {
         drop(old.migrate(&new, &old_dir).unwrap());
         use_again(&old.stores[0]);
         let refused = old.migrate(&new, &if recorded { old_dir } else { SimDisk::new() }).unwrap_err();
-        assert!(matches!(refused, MigrationError::SourceChanged { group: 7 }), "{refused}");
+        assert_matches!(refused, MigrationError::SourceChanged { group: 7 });
     }
 }
 
@@ -206,12 +206,12 @@ fn a_log_that_was_filled_without_a_record_is_kept_and_gets_one() {
     let old_dir = SimDisk::new();
     append(&old.migrate(&new, &SimDisk::new()).unwrap(), 301);
     assert_eq!(old.migrate(&new, &old_dir).unwrap().group(7).unwrap().last_index().unwrap(), 301);
-    assert!(matches!(old.migrate(&SimDisk::new(), &old_dir), Err(MigrationError::AlreadyMigrated { .. })));
+    assert_matches!(old.migrate(&SimDisk::new(), &old_dir), Err(MigrationError::AlreadyMigrated { .. }));
 
     old.migrate(&new, &old_dir).unwrap().remove_group(9).unwrap();
     old.migrate(&new, &old_dir).unwrap();
     let refused = old.migrate(&new, &SimDisk::new()).unwrap_err();
-    assert!(matches!(refused, MigrationError::SourceChanged { group: 9 }), "{refused}");
+    assert_matches!(refused, MigrationError::SourceChanged { group: 9 });
 }
 
 #[test]
@@ -221,13 +221,10 @@ fn a_failed_copy_is_not_recorded() {
     let old_dir = SimDisk::new();
     old.applied[1] = 39;
     let refused = old.migrate(&new, &old_dir).unwrap_err();
-    assert!(
-        matches!(refused, MigrationError::Storage(Error::AppliedOutOfRange { group: 8, .. })),
-        "{refused}"
-    );
+    assert_matches!(refused, MigrationError::Storage(Error::AppliedOutOfRange { group: 8, .. }));
     // After a compaction, `MemStorage` no longer knows the term of the applied entry.
     old.stores[0].wl().compact(221).unwrap();
-    assert!(matches!(old.migrate(&new, &old_dir), Err(MigrationError::NoSnapshot { group: 7, .. })));
+    assert_matches!(old.migrate(&new, &old_dir), Err(MigrationError::NoSnapshot { group: 7, .. }));
     assert!(old_dir.list().unwrap().is_empty());
 }
 
@@ -316,7 +313,7 @@ impl WithSnapshot {
 
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let (mut raw, mut ready_loop) = ReadyLoop::start(&raft::Config::new(1), new, &logger).unwrap();
-        assert!(matches!(ready_loop.next(&mut raw).unwrap(), Some(Work::Restore(_))));
+        assert_matches!(ready_loop.next(&mut raw).unwrap(), Some(Work::Restore(_)));
     }
 
     fn migrate_forgetful(&self, new: &SimDisk, old_dir: &SimDisk) -> Result<RaftLog, MigrationError> {
@@ -391,7 +388,7 @@ fn the_snapshot_is_carried_over() {
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let (mut raw, mut ready_loop) = ReadyLoop::start(&raft::Config::new(1), new, &logger).unwrap();
         let first = ready_loop.next(&mut raw).unwrap();
-        assert!(matches!(first, Some(Work::Restore(snapshot)) if snapshot.get_metadata().index == index));
+        assert_matches!(first, Some(Work::Restore(snapshot)) if snapshot.get_metadata().index == index);
     }
 }
 
@@ -436,7 +433,7 @@ fn a_new_node_is_told_to_open_its_log() {
     for dir in [missing, empty] {
         let refused = migrate(dir, missing).unwrap_err();
         assert!(refused.to_string().contains("calls `RaftOptions::open`"), "{refused}");
-        assert!(matches!(migrate(dir, empty), Err(MigrationError::Storage(Error::NoLog { .. }))));
+        assert_matches!(migrate(dir, empty), Err(MigrationError::Storage(Error::NoLog { .. })));
     }
     // A node that has groups, or a migration record, is not new.
     let old = Old::new();
@@ -453,7 +450,7 @@ fn without_groups_and_without_a_record_no_log_is_created() {
     let mount_point = tempfile::tempdir().unwrap();
     let migrate = || options().migrate::<MemStorage>(&mount_point, &mount_point, &[]);
     let refused = migrate().unwrap_err();
-    assert!(matches!(refused, MigrationError::Storage(Error::NoLog { .. })), "{refused}");
+    assert_matches!(refused, MigrationError::Storage(Error::NoLog { .. }));
     assert!(!mount_point.path().join("superblock").exists());
     options().create_by_default().open(&mount_point).unwrap().create_group(7, conf(&[1])).unwrap();
     assert_eq!(migrate().unwrap().groups(), [7]);
@@ -469,7 +466,7 @@ fn no_log_is_created_beside_the_files_of_raft_engine_by_accident() {
     let open = |disk: &SimDisk| options().create_by_default().open_on(Arc::new(disk.clone()));
     for name in ["0000000000000007.raftlog", "0000000000000001.rewrite"] {
         let disk = with(name, 100);
-        assert!(matches!(open(&disk), Err(Error::RaftEngineDirectory { .. })));
+        assert_matches!(open(&disk), Err(Error::RaftEngineDirectory { .. }));
         assert_eq!(disk.files(), [name]);
 
         // In place, by `migrate` or by hand. The log then opens as any other.
@@ -524,10 +521,10 @@ fn a_store_with_neither_a_snapshot_nor_its_compacted_term_is_refused_until_it_an
         let (new, old_dir) = (SimDisk::new(), SimDisk::new());
         for _ in 0..failures {
             let refused = old.migrate_forgetful(&new, &old_dir).unwrap_err();
-            assert!(matches!(refused, MigrationError::NoSnapshot { group: 7, .. }), "{refused}");
+            assert_matches!(refused, MigrationError::NoSnapshot { group: 7, .. });
             assert!(old_dir.list().unwrap().is_empty());
             let opened = options().open_on(Arc::new(new.clone()));
-            assert!(matches!(opened, Err(Error::MigrationUnfinished { .. })));
+            assert_matches!(opened, Err(Error::MigrationUnfinished { .. }));
         }
         old.assert_restores_from(&old.migrate_forgetful(&new, &old_dir).unwrap());
     }
@@ -539,7 +536,7 @@ fn a_snapshot_that_does_not_reach_the_first_entry_is_no_answer() {
     for early in [raft::eraftpb::Snapshot::default(), snapshot(89, 2, &[1])] {
         let old = WithSnapshot { snapshot: Some(early), ..WithSnapshot::forgetful(100, 0) };
         let refused = old.migrate(&SimDisk::new(), 95).unwrap_err();
-        assert!(matches!(refused, MigrationError::NoSnapshot { group: 7, .. }), "{refused}");
+        assert_matches!(refused, MigrationError::NoSnapshot { group: 7, .. });
     }
 }
 

@@ -1,5 +1,6 @@
 //! W24 in segments without a footer: an intact header attributes a corrupt entry.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::{GetEntriesContext, Storage as _};
@@ -48,7 +49,7 @@ fn an_open_lists_the_corrupt_entry_and_a_plain_open_refuses() {
     three_entries(&disk).close().unwrap();
     corrupt(&disk, &entry(2, 1).data);
     let plain = options().owner(1).open_on(Arc::new(disk.clone()));
-    assert!(matches!(plain, Err(seawall::Error::Corruption(_))), "{plain:?}");
+    assert_matches!(plain, Err(seawall::Error::Corruption(_)));
 
     let log = try_open(&disk).unwrap();
     let group = log.group(GROUP).unwrap();
@@ -57,7 +58,7 @@ fn an_open_lists_the_corrupt_entry_and_a_plain_open_refuses() {
     assert!(group.entries(2, 3, None, GetEntriesContext::empty(false)).is_err());
     let mut wrong = entry(2, 1);
     wrong.data = entry(3, 1).data;
-    assert!(matches!(group.replace_entry(&wrong), Err(Error::WrongReplacement { .. })));
+    assert_matches!(group.replace_entry(&wrong), Err(Error::WrongReplacement { .. }));
     heal(&log, &disk);
 }
 

@@ -109,7 +109,7 @@ impl Service {
             .segment_size(24 << 10)
             .mmap(false)
             .threads(false)
-            .idle_marker(Duration::from_secs(3600));
+            .idle_marker(Duration::from_hours(1));
         let options = RaftOptions::new()
             .create_by_default()
             .node_id(1)

@@ -1,6 +1,7 @@
 //! A refused open leaves the directory unchanged, whether the log, the group layer or the Raft
 //! layer refuses it. All checks run before the first write.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -47,10 +48,10 @@ fn plain_log_is_unchanged() {
     let disk = disk.kill();
     let before = files(&disk);
     let refused = GroupOptions::new().open_on(shared(&disk)).unwrap_err();
-    assert!(matches!(refused, groups::Error::NotGroups { .. }), "{refused}");
+    assert_matches!(refused, groups::Error::NotGroups { .. });
     unchanged(&before, &disk);
     let refused = open_raft(&disk).unwrap_err();
-    assert!(matches!(refused, Error::NotGroups { .. }), "{refused}");
+    assert_matches!(refused, Error::NotGroups { .. });
     unchanged(&before, &disk);
     // The control: an open that succeeds changes it.
     Options::new().open_on(shared(&disk)).unwrap().close().unwrap();
@@ -77,7 +78,7 @@ fn log_with_missing_codec_is_unchanged() {
     let disk = disk.kill();
     let before = files(&disk);
     let refused = with_codec(false).open_on(shared(&disk)).unwrap_err();
-    assert!(matches!(refused, Error::Log(LogError::UnknownCodec { .. })), "{refused}");
+    assert_matches!(refused, Error::Log(LogError::UnknownCodec { .. }));
     unchanged(&before, &disk);
     let log = with_codec(true).open_on(shared(&disk)).unwrap();
     assert_eq!(log.group(7).unwrap().recovered().last_index, 101);
@@ -89,7 +90,7 @@ fn a_group_log_adds_no_plain_group_to_a_raft_directory() {
     open_raft(&disk).unwrap().create_group(7, conf(&[1])).unwrap();
     let plain = GroupOptions::new().open_on(shared(&disk)).unwrap();
     let refused = plain.create_group(9, None).unwrap_err();
-    assert!(matches!(refused, groups::Error::RaftDirectory { group: 9 }), "{refused}");
+    assert_matches!(refused, groups::Error::RaftDirectory { group: 9 });
     let streams = seawall::streams::Streams::of(plain).unwrap();
     assert!(streams.stream("events").is_err());
     drop(streams);

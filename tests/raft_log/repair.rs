@@ -2,6 +2,7 @@
 //! first, leaves the other groups unchanged, can be undone bit for bit, and survives a crash at any
 //! I/O call.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -27,7 +28,7 @@ fn wal() -> Options {
         .block_align(512)
         .mmap(false)
         .threads(false)
-        .idle_marker(Duration::from_secs(3600))
+        .idle_marker(Duration::from_hours(1))
 }
 
 fn options() -> RaftOptions {
@@ -320,7 +321,7 @@ fn plan_needs_codec() {
     corrupt_entry(&mut files, 2, 10);
     let disk = disk_of(&files);
     let e = plan(&disk).unwrap_err();
-    assert!(matches!(e, Error::Log(seawall::Error::UnknownCodec { .. })), "{e}");
+    assert_matches!(e, Error::Log(seawall::Error::UnknownCodec { .. }));
     let mut expected = Models::new();
     for given in [with(), options().wal(wal().decode_with(seawall_test_support::codec::xor(7)))] {
         let disk = disk_of(&files);
@@ -523,7 +524,7 @@ fn unattributable_corruption_is_refused() {
     assert!(e.to_string().contains("superblock"), "{e}");
     // An invalid node id.
     let e = DropPlan::of(&on(&disk_of(&files)), &options().node_id(0)).unwrap_err();
-    assert!(matches!(e, Error::InvalidNodeId), "{e}");
+    assert_matches!(e, Error::InvalidNodeId);
 }
 
 #[test]
@@ -535,7 +536,7 @@ fn locked_or_changed_log_is_refused() {
     let shown = plan(&disk).unwrap();
     let lock = disk.lock("lock").unwrap();
     let e = shown.apply(None).unwrap_err();
-    assert!(matches!(e, Error::Log(seawall::Error::Locked { .. })), "{e}");
+    assert_matches!(e, Error::Log(seawall::Error::Locked { .. }));
     drop(lock);
     let e = shown.apply(Some(&on(&disk))).unwrap_err();
     assert_eq!(problem(&e), RepairProblem::UndoDirInUse);
@@ -569,7 +570,7 @@ fn locked_or_changed_log_is_refused() {
     // After the repair, a new plan is empty.
     assert!(plan(&disk).unwrap().is_empty());
     let e = DropPlan::of(&on(&disk_of(&files)), &options().node_id(9)).unwrap_err();
-    assert!(matches!(e, Error::Log(seawall::Error::OwnerMismatch { .. })), "{e}");
+    assert_matches!(e, Error::Log(seawall::Error::OwnerMismatch { .. }));
 }
 
 /// Two groups are affected, one of them through its snapshot.

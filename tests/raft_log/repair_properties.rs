@@ -26,7 +26,7 @@ fn settings() -> RaftOptions {
         .block_align(512)
         .mmap(false)
         .threads(false)
-        .idle_marker(Duration::from_secs(3600));
+        .idle_marker(Duration::from_hours(1));
     RaftOptions::new().create_by_default().node_id(1).wal(wal).snapshot_chunk(300)
 }
 

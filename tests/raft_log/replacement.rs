@@ -1,5 +1,6 @@
 //! Corrupt entries and snapshots are listed, and replaced by copies that match what survives.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::eraftpb::{Entry, EntryType, SnapshotMetadata};
@@ -123,7 +124,7 @@ fn a_replacement_that_no_record_can_hold_is_refused_as_too_large() {
     // The log now has smaller segments.
     let log = open(&disk, 1, options());
     let refused = log.group(GROUP).unwrap().replace_entry(&large);
-    assert!(matches!(refused, Err(Error::Log(seawall::Error::RecordTooLarge { .. }))), "{refused:?}");
+    assert_matches!(refused, Err(Error::Log(seawall::Error::RecordTooLarge { .. })));
 }
 
 #[test]
@@ -136,10 +137,7 @@ fn a_snapshot_file_of_the_wrong_length_is_called_short_only_if_it_is() {
         bytes.resize(bytes.len().saturating_add_signed(change), 0);
         disk.put(&file, bytes);
         let read = log.group(GROUP).unwrap().snapshot_data();
-        assert!(
-            matches!(&read, Err(Error::Log(seawall::Error::Corruption(c))) if c.reason == expected),
-            "{read:?}"
-        );
+        assert_matches!(&read, Err(Error::Log(seawall::Error::Corruption(c))) if c.reason == expected);
     }
 }
 
@@ -162,9 +160,9 @@ fn a_corrupt_snapshot_is_replaced_by_one_that_the_log_continues() {
         corrupt(&disk, b"the state");
         assert_eq!(group.find_corrupt_snapshot().unwrap(), Some((3, 2)));
         assert!(!log.wal().health().is_healthy());
-        assert!(matches!(replace(3, 1), Err(Error::TermMismatch { .. })));
-        assert!(matches!(replace(1, 1), Err(Error::BelowFirst { .. })));
-        assert!(matches!(replace(4, 3), Err(Error::SnapshotBeyondApplied { .. })));
+        assert_matches!(replace(3, 1), Err(Error::TermMismatch { .. }));
+        assert_matches!(replace(1, 1), Err(Error::BelowFirst { .. }));
+        assert_matches!(replace(4, 3), Err(Error::SnapshotBeyondApplied { .. }));
         assert!(replace(index, 2).unwrap());
         assert_eq!(group.snapshot_data().unwrap().unwrap().get_data(), b"a copy");
         assert!(group.corrupt_snapshot().is_none() && log.wal().health().is_healthy());

@@ -85,7 +85,7 @@ fn the_thread_keeps_to_its_rate_and_stops_with_the_log() {
     std::fs::write(&file, &bytes).unwrap();
     let begun = Instant::now();
     let log = options(1 << 20).open(dir.path()).unwrap();
-    let finding = findings.recv_timeout(Duration::from_secs(60)).unwrap();
+    let finding = findings.recv_timeout(Duration::from_mins(1)).unwrap();
     assert!(finding.contains(file.file_name().unwrap().to_str().unwrap()), "{finding}");
     assert!(begun.elapsed() >= Duration::from_millis(60), "64 KiB were read at more than 1 MiB/s");
     assert_eq!(log.wal().health().condition().to_string(), "unreadable entries: group 7 [2..=2]");

@@ -2,6 +2,7 @@
 //! error the old snapshot remains, and no file is leaked. An open snapshot can be read to its end
 //! even if it is replaced or removed.
 
+use std::assert_matches;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use seawall_test_support::raft::{Node, conf, entry, hard, snapshot, state_at};
 
 fn open(disk: &SimDisk) -> Result<RaftLog> {
     let wal = Options::new().segment_size(24 << 10).mmap(false).threads(false);
-    let wal = wal.idle_marker(Duration::from_secs(3600));
+    let wal = wal.idle_marker(Duration::from_hours(1));
     RaftOptions::new()
         .create_by_default()
         .node_id(1)
@@ -170,9 +171,9 @@ fn invalid_snapshot_is_refused_before_io() {
     let log = with_a_snapshot(&disk);
     disk.plan(FaultPlan::none());
     let refused = |index, voters: &[u64]| group(&log).snapshot_sink(index, &conf(voters)).unwrap_err();
-    assert!(matches!(refused(21, &[1]), Error::SnapshotBeyondApplied { index: 21, applied: 20, .. }));
-    assert!(matches!(refused(10, &[1]), Error::SnapshotNotNewer { index: 10, current: 10, .. }));
-    assert!(matches!(refused(20, &[]), Error::EmptyConfState { index: 20, .. }));
+    assert_matches!(refused(21, &[1]), Error::SnapshotBeyondApplied { index: 21, applied: 20, .. });
+    assert_matches!(refused(10, &[1]), Error::SnapshotNotNewer { index: 10, current: 10, .. });
+    assert_matches!(refused(20, &[]), Error::EmptyConfState { index: 20, .. });
     assert_eq!(disk.calls(), 0);
 }
 
@@ -188,8 +189,8 @@ fn superseded_snapshot_is_refused() {
     let same = begun(20);
     let older = begun(15);
     stream(&log).unwrap();
-    assert!(matches!(same.finish().unwrap_err(), Error::SnapshotNotNewer { index: 20, current: 20, .. }));
-    assert!(matches!(older.finish().unwrap_err(), Error::SnapshotNotNewer { index: 15, current: 20, .. }));
+    assert_matches!(same.finish().unwrap_err(), Error::SnapshotNotNewer { index: 20, current: 20, .. });
+    assert_matches!(older.finish().unwrap_err(), Error::SnapshotNotNewer { index: 15, current: 20, .. });
     assert_eq!(index_of(&log, &disk), 20);
 }
 
@@ -201,7 +202,7 @@ fn sink_of_removed_group_is_refused() {
     sink.write_all(b"of the first").unwrap();
     log.remove_group(1).unwrap();
     log.create_group(1, conf(&[1])).unwrap();
-    assert!(matches!(sink.finish().unwrap_err(), Error::NoSuchGroup { group: 1 }));
+    assert_matches!(sink.finish().unwrap_err(), Error::NoSuchGroup { group: 1 });
     assert!(group(&log).snapshot_source().unwrap().is_none());
     assert_eq!(snapshot_files(&disk), 0);
 }

@@ -1,6 +1,7 @@
 //! Snapshots are durable before the log refers to them, and are never mixed up or partial. Obsolete
 //! snapshots and segments are freed.
 
+use std::assert_matches;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -417,7 +418,7 @@ fn relocation_does_not_revive_overwritten_entries() {
         node.append(1, &(1..=60).map(|index| entry(index, 1)).collect::<Vec<_>>());
         let begun = Instant::now();
         let is_enough =
-            || relocated.load(Ordering::Relaxed) > 100 || begun.elapsed() > Duration::from_secs(60);
+            || relocated.load(Ordering::Relaxed) > 100 || begun.elapsed() > Duration::from_mins(1);
         while terms < 120 || !is_enough() {
             let term = terms;
             let from = 11 + term % 40;
@@ -490,10 +491,7 @@ fn emfile_makes_snapshot_temporarily_unavailable() {
     log.commit(batch).unwrap();
     disk.plan(FaultPlan::none().with(Trigger::From(Call::Open, 0), Fault::Os(TOO_MANY_FILES)));
     let later = group.snapshot(10, 2);
-    assert!(
-        matches!(later, Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable))),
-        "{later:?}"
-    );
+    assert_matches!(later, Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable)));
     disk.plan(FaultPlan::none());
     assert_eq!(group.snapshot(10, 2).unwrap().get_metadata().index, 50);
 }

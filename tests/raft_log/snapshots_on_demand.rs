@@ -1,6 +1,7 @@
 //! Groups with a durable state machine keep no snapshot file. They compact up to the durably
 //! applied index, and the application provides snapshots on request.
 
+use std::assert_matches;
 use std::io::Read as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -87,20 +88,20 @@ fn compaction_is_limited_to_durably_applied() {
     let mut batch = log.batch();
     batch.set_applied(7, 15, 2).unwrap();
     let refused = batch.compact(7, 10).unwrap_err();
-    assert!(matches!(refused, Error::CompactBeyondDurable { group: 7, index: 10, durable: 0 }), "{refused}");
+    assert_matches!(refused, Error::CompactBeyondDurable { group: 7, index: 10, durable: 0 });
     batch.set_durably_applied(7, 12, 2).unwrap();
     batch.compact(7, 12).unwrap();
     let refused = batch.compact(7, 13).unwrap_err();
-    assert!(matches!(refused, Error::CompactBeyondDurable { group: 7, index: 13, durable: 12 }), "{refused}");
+    assert_matches!(refused, Error::CompactBeyondDurable { group: 7, index: 13, durable: 12 });
     log.commit(batch).unwrap();
     let mut batch = log.batch();
     let falls = batch.set_durably_applied(7, 11, 2).unwrap_err();
-    assert!(matches!(falls, Error::AppliedFalls { index: 11, current: 12, .. }), "{falls}");
+    assert_matches!(falls, Error::AppliedFalls { index: 11, current: 12, .. });
     let other = batch.set_durably_applied(7, 13, 1).unwrap_err();
-    assert!(matches!(other, Error::TermMismatch { index: 13, term: 1, expected: 2, .. }), "{other}");
+    assert_matches!(other, Error::TermMismatch { index: 13, term: 1, expected: 2, .. });
     let beyond = batch.set_durably_applied(7, 21, 2).unwrap_err();
-    assert!(matches!(beyond, Error::AppliedBeyondCommit { index: 21, commit: 20, .. }), "{beyond}");
-    assert!(matches!(group.save_snapshot(15, conf(&[1]), b""), Err(Error::SnapshotsOnDemand { group: 7 })));
+    assert_matches!(beyond, Error::AppliedBeyondCommit { index: 21, commit: 20, .. });
+    assert_matches!(group.save_snapshot(15, conf(&[1]), b""), Err(Error::SnapshotsOnDemand { group: 7 }));
     drop((batch, group));
     log.close().unwrap();
     drop(log);
@@ -176,14 +177,14 @@ fn install_requires_announcement() {
     report(&log, 10);
     let mut batch = log.batch();
     let early = batch.install_snapshot(7, &snapshot(50, 3)).unwrap_err();
-    assert!(matches!(early, Error::SnapshotNotAnnounced { group: 7, index: 50 }), "{early}");
+    assert_matches!(early, Error::SnapshotNotAnnounced { group: 7, index: 50 });
     batch.announce_snapshot(7, &at(50, 3)).unwrap();
     log.commit(batch).unwrap();
     assert_eq!(group.recovered().announced, Some((50, 3)));
     assert_eq!(group.last_index().unwrap(), 20, "the log is unchanged");
     let mut batch = log.batch();
     let other = batch.install_snapshot(7, &snapshot(51, 3)).unwrap_err();
-    assert!(matches!(other, Error::SnapshotNotAnnounced { index: 51, .. }), "{other}");
+    assert_matches!(other, Error::SnapshotNotAnnounced { index: 51, .. });
     batch.install_snapshot(7, &snapshot(50, 3)).unwrap();
     log.commit(batch).unwrap();
     let recovered = group.recovered();
@@ -202,7 +203,7 @@ fn interrupted_install_is_finished_at_start() {
     report(&log, 10);
     // Not announced: a state machine ahead of its log means that the log lost entries.
     let lost = group.finish_snapshot(&at(50, 3)).unwrap_err();
-    assert!(matches!(lost, Error::SnapshotNotAnnounced { group: 7, index: 50 }), "{lost}");
+    assert_matches!(lost, Error::SnapshotNotAnnounced { group: 7, index: 50 });
     let mut batch = log.batch();
     batch.announce_snapshot(7, &at(50, 3)).unwrap();
     log.commit(batch).unwrap();
@@ -248,9 +249,9 @@ fn switching_snapshot_policy() {
     let group = filled(&log);
     let mut batch = log.batch();
     let refused = batch.set_durably_applied(7, 10, 2).unwrap_err();
-    assert!(matches!(refused, Error::SnapshotsAreKept { group: 7 }), "{refused}");
-    assert!(matches!(batch.announce_snapshot(7, &at(50, 3)), Err(Error::SnapshotsAreKept { group: 7 })));
-    assert!(matches!(batch.keep_snapshots(7), Err(Error::SnapshotsAreKept { group: 7 })));
+    assert_matches!(refused, Error::SnapshotsAreKept { group: 7 });
+    assert_matches!(batch.announce_snapshot(7, &at(50, 3)), Err(Error::SnapshotsAreKept { group: 7 }));
+    assert_matches!(batch.keep_snapshots(7), Err(Error::SnapshotsAreKept { group: 7 }));
     batch.set_applied(7, 15, 2).unwrap();
     log.commit(batch).unwrap();
     group.save_snapshot(10, conf(&[1, 2, 3]), content(10)).unwrap();
@@ -263,7 +264,7 @@ fn switching_snapshot_policy() {
     assert_eq!(group.recovered().durably_applied, Some((12, 2)));
     // Without a provider, no snapshot is available.
     let unavailable = group.snapshot(0, 2).unwrap_err();
-    assert!(matches!(unavailable, raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable)));
+    assert_matches!(unavailable, raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
     group.set_snapshot_provider(Arc::new(Provider { index: 12.into(), ..Provider::default() }));
     assert_eq!(&group.snapshot(0, 2).unwrap().data[..], content(12));
     drop(group);
@@ -275,7 +276,7 @@ fn switching_snapshot_policy() {
     let mut batch = log.batch();
     batch.keep_snapshots(7).unwrap();
     let refused = batch.compact(7, 14).unwrap_err();
-    assert!(matches!(refused, Error::CompactBeyondSnapshot { index: 14, snapshot: 0, .. }), "{refused}");
+    assert_matches!(refused, Error::CompactBeyondSnapshot { index: 14, snapshot: 0, .. });
     log.commit(batch).unwrap();
     group.save_snapshot(15, conf(&[1, 2, 3]), content(15)).unwrap();
     assert_eq!(group.recovered().snapshot, Some((15, 2)));

@@ -3,6 +3,7 @@
 //! it is removed if it is never installed.
 #![cfg(feature = "raft-protobuf")]
 
+use std::assert_matches;
 use std::io::Write as _;
 
 use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
@@ -197,7 +198,7 @@ fn mismatched_snapshot_is_refused() {
             let received = receive(&learner.node, 30);
             let mut batch = learner.node.log().batch();
             let e = batch.ready_received(1, &ready, received).unwrap_err();
-            assert!(matches!(e, Error::OtherSnapshot { group: 1, index: 10, received: 30 }), "{e}");
+            assert_matches!(e, Error::OtherSnapshot { group: 1, index: 10, received: 30 });
             assert!(batch.is_empty());
             assert_eq!(files(&learner.node), 0);
             refused += 1;
@@ -217,9 +218,9 @@ fn invalid_snapshot_is_refused_before_receiving() {
         let message = streamed(&snapshot(index, term, voters), 1);
         node.group(1).snapshot_receiver(&message).unwrap_err()
     };
-    assert!(matches!(refuse(9, 2, &[1]), Error::SnapshotOutOfDate { index: 9, commit: 10, .. }));
-    assert!(matches!(refuse(20, 1, &[1]), Error::SnapshotTermFalls { index: 20, .. }));
-    assert!(matches!(refuse(20, 2, &[]), Error::EmptyConfState { index: 20, .. }));
+    assert_matches!(refuse(9, 2, &[1]), Error::SnapshotOutOfDate { index: 9, commit: 10, .. });
+    assert_matches!(refuse(20, 1, &[1]), Error::SnapshotTermFalls { index: 20, .. });
+    assert_matches!(refuse(20, 2, &[]), Error::EmptyConfState { index: 20, .. });
     node.log().remove_group(1).unwrap();
     node.log().create_group(1, conf(&[1])).unwrap();
     assert_eq!(files(&node), 0);

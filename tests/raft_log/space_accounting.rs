@@ -80,7 +80,7 @@ fn recount_during_purge() {
         let mut freed = 0;
         for n in 1u64.. {
             // The recounting thread may start late.
-            let is_enough = counts.load(Ordering::Relaxed) > 20 || begun.elapsed() > Duration::from_secs(60);
+            let is_enough = counts.load(Ordering::Relaxed) > 20 || begun.elapsed() > Duration::from_mins(1);
             if n > sized(80, 300) && is_enough {
                 break;
             }

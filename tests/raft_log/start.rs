@@ -2,6 +2,8 @@
 //! values, and `light_ready` stores the commit index.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
+use std::assert_matches;
+
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, EntryType};
 use raft::{Config, RawNode, Storage as _};
@@ -91,13 +93,10 @@ fn invalid_applied_position_is_refused() {
     let before = group.recovered();
     for index in [0, 9, 41, u64::MAX] {
         let e = group.start_from(index, 3).unwrap_err();
-        assert!(
-            matches!(e, Error::AppliedOutOfRange { group: 7, lowest: 10, highest: 40, index: at } if at == index),
-            "{e:?}"
-        );
+        assert_matches!(e, Error::AppliedOutOfRange { group: 7, lowest: 10, highest: 40, index: at } if at == index);
     }
     let e = group.start_from(30, 2).unwrap_err();
-    assert!(matches!(e, Error::AppliedTermMismatch { group: 7, index: 30, given: 2, found: 3 }), "{e:?}");
+    assert_matches!(e, Error::AppliedTermMismatch { group: 7, index: 30, given: 2, found: 3 });
     assert_eq!(group.recovered(), before);
     // Each end of the range is accepted.
     start(&group, 10, group.term(10).unwrap());
@@ -118,7 +117,7 @@ fn removed_group_is_refused() {
     let node = behind();
     let group = node.group(7);
     node.log().remove_group(7).unwrap();
-    assert!(matches!(group.start_from(0, 0).unwrap_err(), Error::NoSuchGroup { group: 7 }));
+    assert_matches!(group.start_from(0, 0).unwrap_err(), Error::NoSuchGroup { group: 7 });
 }
 
 #[test]
@@ -155,7 +154,7 @@ fn unusable_conf_state_is_refused() {
     let twice = ConfState::from((vec![1, 1], vec![]));
     node.commit(|batch| batch.set_conf_state(7, 1, &twice));
     let e = group.start_from(1, 1).unwrap_err();
-    assert!(matches!(e, Error::UnusableConfState { group: 7, index: 1, .. }), "{e:?}");
+    assert_matches!(e, Error::UnusableConfState { group: 7, index: 1, .. });
     // Follow the advice in the error message.
     node.commit(|batch| batch.set_conf_state(7, 1, &conf(&[1])));
     start(&group, 1, 1);
@@ -170,8 +169,8 @@ fn set_commit_keeps_term_and_vote() {
     });
     node.before_and_after_reopen(|node| assert_eq!(node.group(7).hard_state(), hard(1, 2, 2)));
     let refuse = |index| node.log().batch().set_commit(7, index).unwrap_err();
-    assert!(matches!(refuse(1), Error::CommitFalls { group: 7, index: 1, current: 2 }));
-    assert!(matches!(refuse(4), Error::CommitBeyondLast { group: 7, index: 4, last: 3 }));
+    assert_matches!(refuse(1), Error::CommitFalls { group: 7, index: 1, current: 2 });
+    assert_matches!(refuse(4), Error::CommitBeyondLast { group: 7, index: 4, last: 3 });
 }
 
 #[test]
@@ -199,7 +198,7 @@ fn light_ready_stores_commit() {
 fn snapshot_at_commit_index_is_installed_unless_entries_follow() {
     let mut node = seasoned();
     let refused = node.log().batch().install_snapshot(7, &snapshot(25, 3, &[1, 2]));
-    assert!(matches!(refused, Err(Error::SnapshotOutOfDate { index: 25, commit: 25, .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::SnapshotOutOfDate { index: 25, commit: 25, .. }));
     node.commit(|batch| batch.set_commit(7, 40));
     node.commit(|batch| batch.install_snapshot(7, &snapshot(40, 3, &[1, 2])));
     node.before_and_after_reopen(|node| {
@@ -217,7 +216,7 @@ fn no_call_takes_an_entry_beyond_the_stored_commit_index_for_applied() {
     let before = storage.recovered();
     let members = storage.conf_state();
     let refused = storage.checkpoint(3, &members, b"state", 0).unwrap_err();
-    assert!(matches!(refused, Error::AppliedBeyondCommit { group: 7, index: 3, commit: 1 }), "{refused}");
+    assert_matches!(refused, Error::AppliedBeyondCommit { group: 7, index: 3, commit: 1 });
     storage.save_snapshot(3, members.clone(), b"state").unwrap_err();
     storage.snapshot_sink(3, &members).unwrap_err();
     node.log().batch().set_applied(7, 3, 1).unwrap_err();

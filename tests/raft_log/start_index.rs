@@ -1,6 +1,8 @@
 //! A group can start after an index whose state is kept elsewhere. Raft sees a log compacted to
 //! that index, with no snapshot until one is saved. This survives a restart.
 
+use std::assert_matches;
+
 use raft::{Storage, StorageError};
 use seawall::raft::{Error, NodeConfig};
 use seawall_test_support::raft::*;
@@ -51,9 +53,9 @@ fn no_snapshot_until_one_is_saved() {
         let mut batch = node.log().batch();
         batch.set_applied(7, 50, 3).unwrap();
         let refused = batch.compact(7, 45).unwrap_err();
-        assert!(matches!(refused, Error::CompactBeyondSnapshot { group: 7, index: 45, .. }), "{refused}");
+        assert_matches!(refused, Error::CompactBeyondSnapshot { group: 7, index: 45, .. });
         let early = group.save_snapshot(39, conf(&[1]), b"").unwrap_err();
-        assert!(matches!(early, Error::BelowFirst { index: 39, first: 41, .. }), "{early}");
+        assert_matches!(early, Error::BelowFirst { index: 39, first: 41, .. });
     });
     node.snapshot_at(7, 45);
     node.compact(7, 45);
@@ -83,10 +85,10 @@ fn invalid_start_is_refused() {
         let metadata = snapshot(index, 3, voters).take_metadata();
         node.log().create_group_behind(id, &metadata).unwrap_err()
     };
-    assert!(matches!(create(1, 40, &[1]), Error::GroupExists { group: 1 }));
-    assert!(matches!(create(2, 40, &[]), Error::EmptyConfState { group: 2, index: 40 }));
-    assert!(matches!(create(2, 0, &[1]), Error::SnapshotOutOfDate { group: 2, index: 0, .. }));
-    assert!(matches!(create(2, u64::MAX, &[1]), Error::IndexExhausted { group: 2, .. }));
+    assert_matches!(create(1, 40, &[1]), Error::GroupExists { group: 1 });
+    assert_matches!(create(2, 40, &[]), Error::EmptyConfState { group: 2, index: 40 });
+    assert_matches!(create(2, 0, &[1]), Error::SnapshotOutOfDate { group: 2, index: 0, .. });
+    assert_matches!(create(2, u64::MAX, &[1]), Error::IndexExhausted { group: 2, .. });
     assert_eq!(node.log().groups(), [1]);
 }
 

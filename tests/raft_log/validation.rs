@@ -1,6 +1,8 @@
 //! An operation that would break a group's invariants is refused before anything is staged, with an
 //! error that names the group and the index; batch, group and log do not change.
 
+use std::assert_matches;
+
 use seawall::raft::{Error, RaftOptions, Result, WriteBatch};
 use seawall_test_support::raft::*;
 
@@ -22,7 +24,7 @@ fn refuses(node: &mut Node, call: impl Fn(&mut WriteBatch) -> Result<()>) -> Err
 macro_rules! refused {
     ($node:expr, $call:expr, $pattern:pat) => {{
         let error = refuses($node, $call);
-        assert!(matches!(error, $pattern), "{error:?}");
+        assert_matches!(error, $pattern);
     }};
 }
 
@@ -177,10 +179,10 @@ fn invalid_snapshot_saves() {
     let node = seasoned();
     let group = node.group(7);
     let save = |index, voters: &[u64]| group.save_snapshot(index, conf(voters), b"x").unwrap_err();
-    assert!(matches!(save(21, &[1]), Error::SnapshotBeyondApplied { group: 7, index: 21, applied: 20 }));
-    assert!(matches!(save(15, &[1]), Error::SnapshotNotNewer { group: 7, index: 15, current: 15 }));
-    assert!(matches!(save(0, &[1]), Error::SnapshotNotNewer { index: 0, .. }));
-    assert!(matches!(save(18, &[]), Error::EmptyConfState { group: 7, index: 18 }));
+    assert_matches!(save(21, &[1]), Error::SnapshotBeyondApplied { group: 7, index: 21, applied: 20 });
+    assert_matches!(save(15, &[1]), Error::SnapshotNotNewer { group: 7, index: 15, current: 15 });
+    assert_matches!(save(0, &[1]), Error::SnapshotNotNewer { index: 0, .. });
+    assert_matches!(save(18, &[]), Error::EmptyConfState { group: 7, index: 18 });
     group.save_snapshot(18, conf(&[1]), b"x").unwrap();
 }
 
@@ -200,13 +202,13 @@ fn missing_or_duplicate_group() {
         node.log().remove_group(8),
     ];
     for result in missing {
-        assert!(matches!(result, Err(Error::NoSuchGroup { group: 8 })), "{result:?}");
+        assert_matches!(result, Err(Error::NoSuchGroup { group: 8 }));
     }
     assert!(batch.is_empty());
     let twice = node.log().create_group(7, conf(&[1])).unwrap_err();
-    assert!(matches!(twice, Error::GroupExists { group: 7 }));
+    assert_matches!(twice, Error::GroupExists { group: 7 });
     batch.remove_group(7).unwrap();
-    assert!(matches!(batch.append(7, &[entry(41, 3)]), Err(Error::NoSuchGroup { group: 7 })));
+    assert_matches!(batch.append(7, &[entry(41, 3)]), Err(Error::NoSuchGroup { group: 7 }));
 }
 
 #[test]
@@ -216,7 +218,7 @@ fn stale_handle_after_id_reuse() {
     node.log().remove_group(7).unwrap();
     assert!(node.log().group(7).is_none());
     let save = old.save_snapshot(18, conf(&[1]), b"x").unwrap_err();
-    assert!(matches!(save, Error::NoSuchGroup { group: 7 }), "{save}");
+    assert_matches!(save, Error::NoSuchGroup { group: 7 });
     raft::Storage::initial_state(&old).unwrap_err();
     node.log().create_group(7, conf(&[9])).unwrap();
     raft::Storage::first_index(&old).unwrap_err();
@@ -240,7 +242,7 @@ fn stale_batch_conflicts() {
     node.log().commit(first).unwrap();
     let before = node.group(7).recovered();
     let conflict = node.log().commit(second).unwrap_err();
-    assert!(matches!(conflict, Error::BatchConflict { group: 7 }), "{conflict}");
+    assert_matches!(conflict, Error::BatchConflict { group: 7 });
     assert_eq!(node.group(7).recovered(), before);
 }
 
@@ -258,11 +260,11 @@ fn batch_started_before_log_changed() {
     });
     // A batch with nothing staged picks up the new state.
     let e = empty.set_applied(7, 40, 3).unwrap_err();
-    assert!(matches!(e, Error::TermMismatch { group: 7, index: 40, term: 3, expected: 4 }), "{e}");
+    assert_matches!(e, Error::TermMismatch { group: 7, index: 40, term: 3, expected: 4 });
     empty.set_applied(7, 40, 4).unwrap();
     node.log().commit(empty).unwrap();
     let e = full.set_applied(7, 25, 3).unwrap_err();
-    assert!(matches!(e, Error::BatchConflict { group: 7 }), "{e}");
+    assert_matches!(e, Error::BatchConflict { group: 7 });
 }
 
 #[test]
@@ -287,7 +289,7 @@ fn batch_for_removed_group() {
     node.log().remove_group(7).unwrap();
     node.create(7);
     let gone = node.log().commit(batch).unwrap_err();
-    assert!(matches!(gone, Error::NoSuchGroup { group: 7 }), "{gone}");
+    assert_matches!(gone, Error::NoSuchGroup { group: 7 });
     assert_eq!(node.group(7).recovered().last_index, 0);
 }
 
@@ -297,7 +299,7 @@ fn batch_of_another_log() {
     let there = seasoned();
     let mut batch = there.log().batch();
     batch.append(7, &[entry(41, 3)]).unwrap();
-    assert!(matches!(here.log().submit(batch), Err(Error::ForeignBatch)));
+    assert_matches!(here.log().submit(batch), Err(Error::ForeignBatch));
 }
 
 /// Raft computes the last index plus one, which must not overflow.
@@ -306,11 +308,11 @@ fn w10_maximum_index() {
     let mut node = seasoned();
     let install = |index| move |b: &mut WriteBatch| b.install_snapshot(7, &snapshot(index, 3, &[1]));
     let e = refuses(&mut node, install(u64::MAX));
-    assert!(matches!(e, Error::IndexExhausted { group: 7, index: u64::MAX }), "{e:?}");
+    assert_matches!(e, Error::IndexExhausted { group: 7, index: u64::MAX });
     node.commit(install(u64::MAX - 1));
     let mut batch = node.log().batch();
     let e = batch.append(7, &[entry(u64::MAX, 3)]).unwrap_err();
-    assert!(matches!(e, Error::IndexExhausted { group: 7, index: u64::MAX }), "{e:?}");
+    assert_matches!(e, Error::IndexExhausted { group: 7, index: u64::MAX });
     drop(batch);
     node.before_and_after_reopen(|node| assert_eq!(node.group(7).recovered().last_index, u64::MAX - 1));
 }
@@ -354,12 +356,9 @@ fn zero_or_wrong_node_id() {
     let mut node = seasoned();
     node.close();
     let zero = RaftOptions::new().create_by_default().node_id(0).open(node.dir.path()).unwrap_err();
-    assert!(matches!(zero, Error::InvalidNodeId));
+    assert_matches!(zero, Error::InvalidNodeId);
     let other = RaftOptions::new().create_by_default().node_id(2).open(node.dir.path()).unwrap_err();
-    assert!(
-        matches!(other, Error::Log(seawall::Error::OwnerMismatch { expected: 2, found: 1, .. })),
-        "{other}"
-    );
+    assert_matches!(other, Error::Log(seawall::Error::OwnerMismatch { expected: 2, found: 1, .. }));
     node.reopen();
 }
 

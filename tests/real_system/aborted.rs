@@ -147,7 +147,7 @@ fn aborts(setup: Setup) -> Result<(), Failed> {
     let record: Vec<u8> = (0..3750).flat_map(|_| rng.draw().to_le_bytes()).collect();
     for round in 0..rounds {
         let ext4 = Ext4::new(setup).ok_or("cannot mount")?;
-        let mut options = Options::new().failover_after(Duration::from_secs(60));
+        let mut options = Options::new().failover_after(Duration::from_mins(1));
         if setup == Setup::Standby {
             options = options.standby(ext4.dir.path().join("standby"));
         }

@@ -70,7 +70,7 @@ impl Drop for Frozen {
 /// Checks the recovered records, then appends until it is killed.
 pub fn append(first: &Path) -> ! {
     let second = std::env::var_os(SECOND).unwrap_or_default();
-    let options = Options::new().segment_size(256 << 10).wait_for_lock(Duration::from_secs(60));
+    let options = Options::new().segment_size(256 << 10).wait_for_lock(Duration::from_mins(1));
     // Fail back quickly, so that kills often hit a failover or failback.
     let options = options.standby(second).return_after(Duration::from_millis(50));
     let wal = options.open(first).unwrap();
@@ -119,7 +119,7 @@ fn killed() -> Result<(), Failed> {
             // The child is running once it acknowledges a new record.
             let begun = std::time::Instant::now();
             let before = acknowledged.load(Ordering::SeqCst);
-            while acknowledged.load(Ordering::SeqCst) <= before && begun.elapsed() < Duration::from_secs(60) {
+            while acknowledged.load(Ordering::SeqCst) <= before && begun.elapsed() < Duration::from_mins(1) {
                 std::thread::sleep(Duration::from_millis(1));
             }
             std::thread::sleep(Duration::from_millis(rng.below(200)));
@@ -129,7 +129,7 @@ fn killed() -> Result<(), Failed> {
             let has_failed_over = || acknowledged.load(Ordering::SeqCst) > at_freeze + 20;
             // Wait as long as needed until at least one child has failed over.
             let begun = std::time::Instant::now();
-            while failovers == 0 && !has_failed_over() && begun.elapsed() < Duration::from_secs(60) {
+            while failovers == 0 && !has_failed_over() && begun.elapsed() < Duration::from_mins(1) {
                 std::thread::sleep(Duration::from_millis(1));
             }
             failovers += u64::from(has_failed_over());

@@ -295,7 +295,7 @@ fn paths(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn strace(dir: &Path, inject: &str, call: &str, single: bool) -> Result<String, String> {
-    const TIMEOUT: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_mins(1);
     let mut command = Command::new("strace");
     command.args([
         "-f",

@@ -36,7 +36,7 @@ pub fn trials() -> Vec<Trial> {
 pub fn run_child(kind: &str) -> ! {
     let dir = std::env::var_os(DIR).unwrap();
     // A slow machine must not make the log idle between two calls.
-    let options = Options::new().idle_marker(Duration::from_secs(3600));
+    let options = Options::new().idle_marker(Duration::from_hours(1));
     match kind {
         "wal" => {
             let wal = options.open(dir).unwrap();

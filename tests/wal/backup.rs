@@ -2,6 +2,7 @@
 //! rotations and releases continue. A backup that was interrupted or hit corruption does not open
 //! as a log.
 
+use std::assert_matches;
 use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -205,7 +206,7 @@ fn styles() -> impl Iterator<Item = CrashStyle> {
 #[test]
 fn interrupted_backup_is_never_partial() {
     let source = SimDisk::new();
-    let options = small().threads(false).idle_marker(Duration::from_secs(3600));
+    let options = small().threads(false).idle_marker(Duration::from_hours(1));
     let wal = options.open_on(Arc::new(source)).unwrap();
     for n in 0..400 {
         wal.append(payload(n)).unwrap();
@@ -279,7 +280,7 @@ fn an_interrupted_copy_is_not_taken_for_a_corrupt_or_an_empty_log() {
         copy.put("superblock.tmp", []);
         segments.iter().for_each(|name| copy.put(name, []));
         let refused = small().open_on(Arc::new(copy)).unwrap_err();
-        assert!(matches!(refused, Error::Corruption(_)), "{refused}");
+        assert_matches!(refused, Error::Corruption(_));
         assert!(refused.to_string().contains("unfinished backup or restore"), "{refused}");
     }
 }

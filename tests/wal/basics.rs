@@ -1,5 +1,6 @@
 //! The basic operations: append, read, iterate, follow, release and reopen.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -77,8 +78,8 @@ fn batches_keep_labels_and_offsets() {
     assert_eq!(ticket.wait().unwrap().first, a);
     assert_eq!(wal.read(b).unwrap().payload(), b"labelled");
     assert_eq!(wal.read(b).unwrap().label(), Some(label));
-    assert!(matches!(wal.read(a.plus(8)), Err(Error::NotFound { .. })));
-    assert!(matches!(wal.read(wal.next_lsn()), Err(Error::NotFound { .. })));
+    assert_matches!(wal.read(a.plus(8)), Err(Error::NotFound { .. }));
+    assert_matches!(wal.read(wal.next_lsn()), Err(Error::NotFound { .. }));
 }
 
 #[test]
@@ -129,7 +130,7 @@ fn concurrent_writers_and_follower() {
     assert!(stats.rotations > 0, "{stats:?}");
     assert!(stats.blocks <= stats.batches);
     wal.close().unwrap();
-    assert!(matches!(wal.append(b"late"), Err(Error::Closed)));
+    assert_matches!(wal.append(b"late"), Err(Error::Closed));
 }
 
 #[test]
@@ -160,7 +161,7 @@ fn release_recycles_segments() {
     }
     assert!(wal.first_lsn() <= lsns[lsns.len() - 5]);
     assert!(wal.first_lsn() > lsns[20]);
-    assert!(matches!(wal.read(lsns[0]), Err(Error::Released { .. })));
+    assert_matches!(wal.read(lsns[0]), Err(Error::Released { .. }));
     assert_eq!(wal.read(*lsns.last().unwrap()).unwrap().payload(), &[1; 1000]);
     let stats = wal.stats();
     assert!(stats.segments_recycled > 0, "{stats:?}");
@@ -210,7 +211,7 @@ fn bytes_outlive_release_and_close() {
         last = wal.append(vec![3; 2000]).unwrap();
     }
     wal.release(last).unwrap();
-    assert!(matches!(wal.read(lsn), Err(Error::Released { .. })));
+    assert_matches!(wal.read(lsn), Err(Error::Released { .. }));
     wal.close().unwrap();
     drop(wal);
     assert_eq!(&bytes[..], b"kept by its reader");
@@ -234,12 +235,12 @@ fn reads_without_mmap() {
 fn limits_are_checked_before_writing() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().max_record_size(5000).open(dir.path()).unwrap();
-    assert!(matches!(wal.append(vec![0; 5001]), Err(Error::RecordTooLarge { size: 5001, max: 5000 })));
+    assert_matches!(wal.append(vec![0; 5001]), Err(Error::RecordTooLarge { size: 5001, max: 5000 }));
     assert_eq!(wal.iter().count(), 0);
     let lsn = wal.append(vec![0; 5000]).unwrap();
     assert_eq!(wal.read(lsn).unwrap().payload().len(), 5000);
-    assert!(matches!(Options::new().segment_size(1000).open(dir.path()), Err(Error::InvalidOptions { .. })));
-    assert!(matches!(Options::new().block_align(24).open(dir.path()), Err(Error::InvalidOptions { .. })));
+    assert_matches!(Options::new().segment_size(1000).open(dir.path()), Err(Error::InvalidOptions { .. }));
+    assert_matches!(Options::new().block_align(24).open(dir.path()), Err(Error::InvalidOptions { .. }));
 }
 
 #[test]
@@ -322,5 +323,5 @@ fn idle_marker_confirms_last_commit() {
     bytes[8192 + 40 + 16] ^= 1; // the payload of "first"
     std::fs::write(&path, bytes).unwrap();
     let e = small().open(copy.path()).unwrap_err();
-    assert!(matches!(e, Error::Corruption(_)), "{e}");
+    assert_matches!(e, Error::Corruption(_));
 }

@@ -1,5 +1,6 @@
 //! W31: a replay returns all the records after its checkpoint, or says why it cannot.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -76,7 +77,7 @@ fn an_older_checkpoint_is_refused_once_its_records_are_released() {
          backup of the log"
     );
     for replay in [wal.replay_after(None), wal.replay()] {
-        assert!(matches!(problem(replay), ReplayProblem::Released { checkpoint: None, .. }));
+        assert_matches!(problem(replay), ReplayProblem::Released { checkpoint: None, .. });
     }
 }
 
@@ -84,8 +85,8 @@ fn an_older_checkpoint_is_refused_once_its_records_are_released() {
 fn a_checkpoint_must_be_a_record_of_this_log() {
     let wal = open(&SimDisk::new());
     assert_eq!(lsns(wal.replay()), []);
-    assert!(matches!(problem(wal.replay_after(Some(Lsn::new(40)))), ReplayProblem::BeyondEnd { .. }));
-    assert!(matches!(wal.checkpoint(Lsn::new(40)), Err(Error::NotFound { .. })));
+    assert_matches!(problem(wal.replay_after(Some(Lsn::new(40)))), ReplayProblem::BeyondEnd { .. });
+    assert_matches!(wal.checkpoint(Lsn::new(40)), Err(Error::NotFound { .. }));
 
     let first = append(&wal, 1)[0];
     let between = wal.durable_lsn();
@@ -122,7 +123,7 @@ fn a_release_that_overtakes_a_replay_is_an_error() {
     let replays = [wal.replay().unwrap(), wal.replay_after(Some(all[1])).unwrap()];
     wal.checkpoint(all[19]).unwrap();
     for mut replay in replays {
-        assert!(matches!(replay.next(), Some(Err(Error::Released { .. }))));
+        assert_matches!(replay.next(), Some(Err(Error::Released { .. })));
     }
 }
 
@@ -210,7 +211,7 @@ fn the_log_of_groups_keeps_no_checkpoint() {
     let log = GroupLog::open(dir.path()).unwrap();
     log.create_group(1, None).unwrap();
     let first = lsns(log.wal().replay_after(None))[0];
-    assert!(matches!(log.wal().checkpoint(first), Err(Error::OwnedByGroups)));
+    assert_matches!(log.wal().checkpoint(first), Err(Error::OwnedByGroups));
 }
 
 #[test]
@@ -298,7 +299,7 @@ fn a_checkpoint_beyond_a_repaired_log_skips_no_record_that_reuses_its_lsn() {
     let undone = disk.kill();
     drop(open(&undone));
     undo(&on(&undone), &saved).unwrap();
-    assert!(matches!(options().open_on(on(&undone)), Err(Error::Corruption(_))));
+    assert_matches!(options().open_on(on(&undone)), Err(Error::Corruption(_)));
 
     // The state is newer than the record that is left, so a replay must not repeat that.
     let later = append(&open(&disk), 9);
@@ -310,7 +311,7 @@ fn a_checkpoint_beyond_a_repaired_log_skips_no_record_that_reuses_its_lsn() {
     // ff621e98 left the same checkpoint after a restore, which came with an older state.
     let restored = disk.kill();
     restored.put("restored", []);
-    assert!(matches!(problem(open(&restored).replay()), ReplayProblem::BeyondEnd { .. }));
+    assert_matches!(problem(open(&restored).replay()), ReplayProblem::BeyondEnd { .. });
 
     wal.checkpoint(later[0]).unwrap();
     assert_eq!(lsns(wal.replay()), later[1..]);
@@ -500,7 +501,7 @@ fn a_repair_keeps_the_records_between_the_checkpoint_and_later_corruption() {
     assert!(verify_on(&on(&disk)).unwrap().is_ok());
     assert_eq!(lsns(options.open_on(on(&disk.kill())).unwrap().replay()), all[3..7]);
     undo(&on(&disk), &saved).unwrap();
-    assert!(matches!(options.open_on(on(&disk)), Err(Error::Corruption(_))));
+    assert_matches!(options.open_on(on(&disk)), Err(Error::Corruption(_)));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Payloads round-trip through a codec on every read path. A reader without the codec gets an
 //! error, never encoded bytes.
 
+use std::assert_matches;
 use std::num::NonZeroU16;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -147,7 +148,7 @@ fn without_codec_reads_fail() {
     }
     // Opening without the codec is refused, because new records would be stored as plaintext.
     let refused = options().open(dir.path()).unwrap_err();
-    assert!(matches!(refused, Error::UnknownCodec { id, .. } if id.get() == XOR), "{refused}");
+    assert_matches!(refused, Error::UnknownCodec { id, .. } if id.get() == XOR);
     // Turning the codec off requires one open that can still decode it.
     drop(options().decode_with(xor(0x33)).open(dir.path()).unwrap());
     let wal = options().open(dir.path()).unwrap();
@@ -159,7 +160,7 @@ fn without_codec_reads_fail() {
         LogView::open(dir.path()).unwrap().segments()[0].read(lsns[0]).unwrap_err(),
     ];
     for e in errors {
-        assert!(matches!(e, Error::UnknownCodec { id, .. } if id.get() == XOR), "{e}");
+        assert_matches!(e, Error::UnknownCodec { id, .. } if id.get() == XOR);
         assert!(e.to_string().contains("Options::codec"), "{e}");
     }
     let head = wal.segment_reader(wal.segments()[0].id).unwrap().head(lsns[0]).unwrap();
@@ -176,7 +177,7 @@ fn wrong_key_is_not_reported_as_corruption() {
     let (dir, lsns) = secret_log();
     let wal = options().codec(xor(0x34)).open(dir.path()).unwrap();
     let e = wal.read(lsns[0]).unwrap_err();
-    assert!(matches!(&e, Error::Undecodable { lsn, id, .. } if *lsn == lsns[0] && id.get() == XOR), "{e}");
+    assert_matches!(&e, Error::Undecodable { lsn, id, .. } if *lsn == lsns[0] && id.get() == XOR);
     assert!(e.to_string().contains("another key") && e.to_string().contains(".seg"), "{e}");
 }
 
@@ -204,7 +205,7 @@ fn oversized_decoded_payload_is_refused() {
     let over = wal.append((1usize << 32).to_le_bytes()).unwrap();
     assert_eq!(wal.read(most).unwrap().payload().len(), (1 << 32) - 1);
     let e = wal.read(over).unwrap_err();
-    assert!(matches!(&e, Error::Undecodable { source: DecodeError::TooLong { .. }, .. }), "{e}");
+    assert_matches!(&e, Error::Undecodable { source: DecodeError::TooLong { .. }, .. });
 }
 
 #[test]
@@ -220,9 +221,9 @@ fn batch_with_other_codec_is_refused() {
     for batch in [one(Batch::new()), one(same_number.batch())] {
         let end = log.next_lsn();
         let e = log.submit(&batch).unwrap_err();
-        assert!(matches!(&e, Error::CodecMismatch { log: Some(_), .. }), "{e}");
+        assert_matches!(&e, Error::CodecMismatch { log: Some(_), .. });
         assert!(e.to_string().contains("Wal::batch"), "{e}");
-        assert!(matches!(log.commit(&batch), Err(Error::CodecMismatch { .. })));
+        assert_matches!(log.commit(&batch), Err(Error::CodecMismatch { .. }));
         assert_eq!(log.next_lsn(), end);
     }
     // An empty batch is accepted by any log.
@@ -270,7 +271,7 @@ fn switching_codecs() {
     // Registering the same codec twice is allowed; two codecs with the same id are not.
     options().codec(Arc::clone(&first)).decode_with(first).open(dir.path()).unwrap();
     let e = options().codec(xor(1)).decode_with(xor(1)).open(dir.path()).unwrap_err();
-    assert!(matches!(e, Error::InvalidOptions { .. }), "{e}");
+    assert_matches!(e, Error::InvalidOptions { .. });
 }
 
 /// A codec is user code and may call back into the log.
@@ -328,7 +329,7 @@ fn size_limit_applies_before_encoding() {
     let lsn = wal.append([1; 1000]).unwrap();
     let record = wal.read(lsn).unwrap();
     assert_eq!((record.payload().len(), record.stored_len()), (1000, 1005));
-    assert!(matches!(wal.append([1; 1001]), Err(Error::RecordTooLarge { size: 1001, max: 1000 })));
+    assert_matches!(wal.append([1; 1001]), Err(Error::RecordTooLarge { size: 1001, max: 1000 }));
 }
 
 #[cfg(feature = "lz4")]

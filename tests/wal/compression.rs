@@ -1,6 +1,7 @@
 //! Compressed records are read, verified and backed up like any others. Corruption affects only the
 //! records that were compressed together with the corrupt bytes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -74,7 +75,7 @@ fn check(wal: &Wal, records: &Records) {
     for (lsn, label, payload) in records.iter().rev().step_by(3) {
         assert_eq!(reader.read(*lsn).unwrap().payload(), payload);
         assert_eq!(wal.read(*lsn).unwrap().label(), *label);
-        assert!(matches!(wal.read(lsn.plus(8)), Err(Error::NotFound { .. }) | Ok(_)));
+        assert_matches!(wal.read(lsn.plus(8)), Err(Error::NotFound { .. }) | Ok(_));
     }
     let heads = wal.segments().into_iter().flat_map(|segment| {
         let reader = wal.segment_reader(segment.id).unwrap();

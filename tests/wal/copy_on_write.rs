@@ -2,6 +2,7 @@
 //! reflink shares that space, the log frees other space instead. The log is not poisoned, can
 //! release segments, and reopens.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
@@ -175,7 +176,7 @@ fn no_space_to_free_poisons_until_reopen() {
             break e;
         }
     };
-    assert!(matches!(e, Error::Poisoned { .. }), "{e}");
+    assert_matches!(e, Error::Poisoned { .. });
     assert!(e.to_string().contains("free space"), "{e}");
     drop(wal);
     disk.set_space(None);

@@ -1,6 +1,8 @@
 //! W4, W7, W9: corruption of data known to be durable is refused and located, without changing any
 //! file. A torn tail is truncated and reported. No input makes the log panic or return wrong data.
 
+use std::assert_matches;
+
 use seawall::error::{CorruptionReason, WitnessSource};
 use seawall::format::superblock::Superblock;
 use seawall::format::{PAGE, segment};
@@ -71,7 +73,7 @@ fn w3_foreign_segment_is_identified() {
         let mut foreign = files.clone();
         foreign.insert(name.clone(), others[&name].clone());
         let e = open(&options(), &disk_of(&foreign)).unwrap_err();
-        assert!(matches!(e, Error::Foreign { .. }), "{e}");
+        assert_matches!(e, Error::Foreign { .. });
     }
 }
 
@@ -147,13 +149,13 @@ fn w1_empty_log_numbers_segments_from_oldest() {
     full.insert("superblock".into(), [sb.encode(), sb.encode()].concat());
     let wal = open(&options(), &disk_of(&full)).unwrap();
     let e = wal.append(b"refused").unwrap_err();
-    assert!(matches!(e, Error::Exhausted { .. }), "{e}");
+    assert_matches!(e, Error::Exhausted { .. });
     // With no ids left, the open fails before it changes any file.
     sb.oldest = SegmentId::new(u64::MAX - 1);
     full.insert("superblock".into(), [sb.encode(), sb.encode()].concat());
     let disk = disk_of(&full);
     let e = open(&options(), &disk).unwrap_err();
-    assert!(matches!(e, Error::Exhausted { .. }), "{e}");
+    assert_matches!(e, Error::Exhausted { .. });
     assert_eq!(files_of(&disk), full);
 }
 
@@ -203,7 +205,7 @@ fn w4_footer_proves_blocks_durable() {
     files.get_mut(&second).unwrap()[(16 << 10) - 512..16 << 10].fill(0x55);
     let damaged = disk_of(&files);
     let e = open(&options(), &disk).unwrap_err();
-    assert!(matches!(&e, Error::Corruption(c) if c.reason == CorruptionReason::MissingSegment), "{e}");
+    assert_matches!(&e, Error::Corruption(c) if c.reason == CorruptionReason::MissingSegment);
     let e = open(&options(), &damaged).unwrap_err();
     let Error::Corruption(c) = &e else { panic!("{e}") };
     assert_eq!(c.witness.unwrap().source, WitnessSource::Footer, "{c}");
@@ -222,7 +224,7 @@ fn w4_renamed_segment_is_refused() {
     files.insert(segment::file_name(SegmentId::new(9), Lsn::new(1 << 20)), newest);
     let disk = disk_of(&files);
     let e = open(&options(), &disk).unwrap_err();
-    assert!(matches!(&e, Error::Corruption(c) if c.reason == CorruptionReason::SegmentChain), "{e}");
+    assert_matches!(&e, Error::Corruption(c) if c.reason == CorruptionReason::SegmentChain);
     assert_eq!(files_of(&disk), files);
 }
 
@@ -320,10 +322,7 @@ fn w4_chain_skipping_recorded_segment_is_refused() {
         open(&options(), &disk_of(&files)).map(|_| ())
     };
     let refused = opened(Some(1)).unwrap_err();
-    assert!(
-        matches!(&refused, Error::Corruption(c) if c.reason == CorruptionReason::MissingSegment),
-        "{refused}"
-    );
+    assert_matches!(&refused, Error::Corruption(c) if c.reason == CorruptionReason::MissingSegment);
     // Control: without that evidence the log opens.
     opened(None).unwrap();
 }

@@ -1,5 +1,6 @@
 //! Corruption and unreadable sectors affect only the data stored there.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -102,7 +103,7 @@ fn error_has_extent_of_corruption() {
     };
     assert_eq!(damage.lsns.start, lsns[7], "{damage}");
     // The block is intact, and no record starts at this LSN.
-    assert!(matches!(wal.read(lsns[5].plus(8)), Err(Error::NotFound { .. })));
+    assert_matches!(wal.read(lsns[5].plus(8)), Err(Error::NotFound { .. }));
     // With a corrupt block header, record boundaries are unknown.
     let Err(Error::Corruption(damage)) = wal.read(lsns[3].plus(8)) else { panic!("block 3 is damaged") };
     assert_eq!(
@@ -177,7 +178,7 @@ fn corruption_ends_at_next_block() {
     // Overwrite the block during the iteration.
     let file = disk.open(&name, Access::ReadWrite).unwrap();
     write_all_at(&*file, &[1; 4096], DATA_START + block_of(damaged.first)).unwrap();
-    assert!(matches!(heads.next(), Some(Err(Error::Corruption(_)))));
+    assert_matches!(heads.next(), Some(Err(Error::Corruption(_))));
     for (lsn, byte) in compressed.into_iter().zip([7, 8]) {
         assert!(segment.read(lsn).unwrap().payload() == [byte; 20_000]);
         assert!(wal.read(lsn).unwrap().payload() == [byte; 20_000]);

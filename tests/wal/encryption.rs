@@ -1,6 +1,7 @@
 //! Encryption of a `Wal`, of groups and of streams. `raft_log/encryption.rs` covers snapshots and
 //! repairs.
 
+use std::assert_matches;
 use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -93,7 +94,7 @@ fn a_codec_runs_before_the_encryption() {
         assert_eq!(payloads(&wal), [secret(0)]);
         drop(wal);
         let lacking = encrypted(&[1]).open(dir.path()).unwrap_err();
-        assert!(matches!(lacking, Error::UnknownCodec { id, .. } if id == codec.id()), "{lacking}");
+        assert_matches!(lacking, Error::UnknownCodec { id, .. } if id == codec.id());
     }
 }
 
@@ -109,7 +110,7 @@ fn a_codec_is_required_until_its_records_are_released() {
             (0..records).for_each(|number| assert!(wal.append(secret(number)).is_ok()));
             drop(wal);
             let before = files_in(dir.path());
-            assert!(matches!(encrypted(&[1]).open(dir.path()), Err(Error::UnknownCodec { .. })));
+            assert_matches!(encrypted(&[1]).open(dir.path()), Err(Error::UnknownCodec { .. }));
             assert!(files_in(dir.path()) == before);
         }
         let wal = migrating();
@@ -129,7 +130,7 @@ fn the_largest_record_fits_and_a_plain_batch_is_refused() {
     raw_records::commit(wal, &batch).unwrap();
     let mut batch = seawall::Batch::new();
     batch.push(MARKER);
-    assert!(matches!(raw_records::commit(wal, &batch), Err(Error::CodecMismatch { .. })));
+    assert_matches!(raw_records::commit(wal, &batch), Err(Error::CodecMismatch { .. }));
 }
 
 /// Key 2 occurs only in the middle of the first segment, with or without a footer.
@@ -151,7 +152,7 @@ fn an_open_needs_every_key_and_changes_nothing_without_it() {
         let before = files_in(dir.path());
 
         let without = plain().open(dir.path()).unwrap_err();
-        assert!(matches!(without, Error::MissingKey { key: None, .. }), "{without}");
+        assert_matches!(without, Error::MissingKey { key: None, .. });
         assert!(without.to_string().contains("is encrypted, and no key was given"), "{without}");
         for (given, missing) in [([1, 3], 2), ([3, 2], 1), ([1, 2], 3)] {
             let refused = encrypted(&given).open(dir.path()).unwrap_err();
@@ -186,7 +187,7 @@ fn a_rebuilt_superblock_still_requires_the_key() {
     std::fs::write(dir.path().join("superblock"), [7; 8192]).unwrap();
     let choice = Choice::RebuildSuperblock { owner: None, oldest: None };
     Plan::of(&open_log(dir.path()).unwrap(), choice).unwrap().apply(None).unwrap();
-    assert!(matches!(plain().open(dir.path()), Err(Error::MissingKey { .. })));
+    assert_matches!(plain().open(dir.path()), Err(Error::MissingKey { .. }));
     assert_eq!(payloads(&encrypted(&[1]).open(dir.path()).unwrap()), [secret(0)]);
 }
 
@@ -196,7 +197,7 @@ fn a_log_of_version_1_is_upgraded_so_that_it_records_its_encryption() {
     let wal = encrypted(&[1]).open(dir.path()).unwrap();
     assert!(wal.key_usage().unwrap().has_plain_text);
     drop(wal);
-    assert!(matches!(plain().open(dir.path()), Err(Error::MissingKey { .. })));
+    assert_matches!(plain().open(dir.path()), Err(Error::MissingKey { .. }));
 }
 
 /// The files of a plain log would keep their stale bytes if they were recycled.
@@ -340,7 +341,7 @@ fn reencrypt_converts_an_entry_above_the_record_limit_or_names_one_that_does_not
 
     let log = open_groups(encrypted(&[1]).segment_size(16 << 10), dir.path());
     let refused = log.reencrypt().unwrap_err();
-    assert!(matches!(refused, groups::Error::NotReencrypted { group: 5, index: 1, .. }), "{refused}");
+    assert_matches!(refused, groups::Error::NotReencrypted { group: 5, index: 1, .. });
     assert!(refused.to_string().contains("a larger `segment_size`"), "{refused}");
     drop(log);
     for (keys, current) in [(&[1][..], 1), (&[1, 2], 2)] {
@@ -363,7 +364,7 @@ fn reencrypt_names_an_entry_that_it_cannot_decode() {
     (0..20).for_each(|number| assert!(other.append(&[secret(number)]).unwrap().1.wait().is_ok()));
     drop((other, log));
     let refused = open_groups(encrypted(&[1]), dir.path()).reencrypt().unwrap_err();
-    assert!(matches!(refused, groups::Error::NotReencrypted { group: 5, index: 0, .. }), "{refused}");
+    assert_matches!(refused, groups::Error::NotReencrypted { group: 5, index: 0, .. });
     assert_converted(&open_groups(encrypted(&[1]).decode_with(codec::xor(7)), dir.path()), 1);
 }
 

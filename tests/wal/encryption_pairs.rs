@@ -88,7 +88,7 @@ impl Case {
         {
             return first;
         }
-        let failover = Failover { back_after: Duration::from_secs(3600), ..Failover::NEVER };
+        let failover = Failover { back_after: Duration::from_hours(1), ..Failover::NEVER };
         Arc::new(Pair::new(first, machine.subdir("second").unwrap(), failover))
     }
 

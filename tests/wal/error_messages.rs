@@ -1,6 +1,7 @@
 //! Errors as a first-time user encounters them: each says what happened, where, and what to do
 //! next.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -407,7 +408,7 @@ fn poisoned_log_does_not_report_full() {
         tries += 1;
         assert!(tries < 10, "the poisoned log keeps reporting a full disk");
     }
-    assert!(matches!(wal.append(b"y"), Err(Error::Poisoned { .. })));
+    assert_matches!(wal.append(b"y"), Err(Error::Poisoned { .. }));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! An operation that fails before it starts, because no segment can be preallocated, leaves the log
 //! usable.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::task::{Context, Wake};
@@ -76,9 +77,9 @@ fn w6_failed_sync_fails_all_waiters() {
         });
         assert!(start.elapsed() < Duration::from_secs(20), "a waiter hung");
         assert!(failed >= 8, "every thread must see the failure: {failed}");
-        assert!(matches!(wal.append(b"x"), Err(Error::Poisoned { .. })));
-        assert!(matches!(wal.submit(one(b"x")), Err(Error::Poisoned { .. })));
-        assert!(matches!(wal.close(), Err(Error::Poisoned { .. })));
+        assert_matches!(wal.append(b"x"), Err(Error::Poisoned { .. }));
+        assert_matches!(wal.submit(one(b"x")), Err(Error::Poisoned { .. }));
+        assert_matches!(wal.close(), Err(Error::Poisoned { .. }));
         drop(wal);
         // Acknowledged records survive a power failure, and the reopened log accepts appends.
         let wal = open_threaded(&disk.crash(CrashStyle::LoseAll));
@@ -93,12 +94,12 @@ fn w6_failed_sync_fails_all_waiters() {
 fn w6_failed_sync_fails_futures() {
     let disk = SimDisk::new();
     // Keep a marker block from hitting the failing sync first.
-    let wal = threaded().idle_marker(Duration::from_secs(3600)).open_on(Arc::new(disk.clone())).unwrap();
+    let wal = threaded().idle_marker(Duration::from_hours(1)).open_on(Arc::new(disk.clone())).unwrap();
     wal.append(b"before").unwrap();
     disk.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Sync(SyncFailure::DropsPages)));
     let ticket = wal.submit(one(b"x")).unwrap();
     let result = block_on(ticket);
-    assert!(matches!(result, Err(Error::Poisoned { .. })), "{result:?}");
+    assert_matches!(result, Err(Error::Poisoned { .. }));
 }
 
 /// A minimal executor that parks the thread.

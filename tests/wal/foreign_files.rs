@@ -1,5 +1,6 @@
 //! W14: a log never touches foreign files, whatever their names.
 
+use std::assert_matches;
 use std::path::Path;
 
 use seawall::io::open_directory;
@@ -86,7 +87,7 @@ fn w14_foreign_file_named_like_segment_is_kept() {
     reopen_and_rotate(dir.path());
     assert!(dir.path().join(segment_name(3, 3 << 16)).exists());
     std::fs::copy(other.path().join(&segment), dir.path().join(segment_name(1 << 21, 1 << 41))).unwrap();
-    assert!(matches!(options().open(dir.path()), Err(Error::Foreign { .. })));
+    assert_matches!(options().open(dir.path()), Err(Error::Foreign { .. }));
 }
 
 #[test]

@@ -272,7 +272,7 @@ fn closed() -> Files {
 fn killed() -> Files {
     let dir = tempfile::tempdir().unwrap();
     append(&Options::new().segment_size(32 << 10).open(dir.path()).unwrap(), 0);
-    let options = Options::new().segment_size(32 << 10).idle_marker(Duration::from_secs(3600));
+    let options = Options::new().segment_size(32 << 10).idle_marker(Duration::from_hours(1));
     let wal = options.open(dir.path()).unwrap();
     append(&wal, 1);
     files_in(dir.path())
@@ -378,7 +378,7 @@ fn rebuilt_superblocks() -> Files {
 }
 
 fn on_one_thread() -> Options {
-    Options::new().segment_size(32 << 10).threads(false).idle_marker(Duration::from_secs(3600))
+    Options::new().segment_size(32 << 10).threads(false).idle_marker(Duration::from_hours(1))
 }
 
 fn files_of(disk: &SimDisk) -> Files {

@@ -14,7 +14,7 @@ use seawall::{Flush, Options, Ticket};
 use seawall_test_support::common::idle::until_undisturbed;
 
 fn log(dir: &tempfile::TempDir) -> GroupLog {
-    let wal_options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600));
+    let wal_options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_hours(1));
     GroupOptions::new().wal(wal_options).open(dir.path()).unwrap()
 }
 

@@ -1,5 +1,6 @@
 //! Concurrent operations on one `GroupLog`.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -56,7 +57,7 @@ fn append_conflicts_with_concurrent_purge() {
     let mut purge = log.batch();
     purge.purge(1, Position { index: 7, term: 0 }).unwrap();
     log.commit(purge).unwrap();
-    assert!(matches!(log.commit(late), Err(Error::BatchConflict { group: 1 })));
+    assert_matches!(log.commit(late), Err(Error::BatchConflict { group: 1 }));
     log.commit(fits).unwrap();
     assert_eq!(group.indexes().unwrap(), 8..9);
 }

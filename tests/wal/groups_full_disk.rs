@@ -15,7 +15,7 @@ const SMALL: u64 = 64 << 10;
 fn open(disk: &SimDisk, segment_size: u64) -> GroupLog {
     let wal =
         Options::new().segment_size(segment_size).max_staged_size(8 << 10).block_align(4096).mmap(false);
-    let wal = wal.threads(false).idle_marker(Duration::from_secs(3600));
+    let wal = wal.threads(false).idle_marker(Duration::from_hours(1));
     GroupOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap()
 }
 

@@ -1,6 +1,7 @@
 //! Keys beside the entries: reads, limits, merged batches, space, a full disk, corruption and
 //! encryption. `groups_model` and the crash sweep of Raft groups have them in random histories.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::ops::Bound;
@@ -30,7 +31,7 @@ const FILLER: u64 = 99;
 
 fn wal() -> Options {
     let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10).block_align(512).mmap(false);
-    wal.threads(false).idle_marker(Duration::from_secs(3600))
+    wal.threads(false).idle_marker(Duration::from_hours(1))
 }
 
 fn on(disk: &SimDisk) -> Arc<dyn Disk> {
@@ -110,7 +111,7 @@ fn scans_respect_bounds_order_and_limit() {
     }
     assert_eq!(log.get(0, b"").unwrap(), Some(Vec::new()));
     assert_eq!(log.get(0, b"aa").unwrap(), None);
-    assert!(matches!(log.get(5, b"a"), Err(Error::NoSuchGroup { group: 5 })));
+    assert_matches!(log.get(5, b"a"), Err(Error::NoSuchGroup { group: 5 }));
 }
 
 #[test]
@@ -141,7 +142,7 @@ fn the_largest_value_of_a_plain_log_can_be_encrypted() {
     let log = open(&disk);
     let value = vec![1; usize::try_from(log.wal().max_batch_size() - KEY_OVERHEAD).unwrap()];
     let refused = log.batch().put(KeyScope::Log, b"k", &value);
-    assert!(matches!(refused, Err(Error::KeyLimit { limit: KeyLimit::Segment, .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::KeyLimit { limit: KeyLimit::Segment, .. }));
     put(&log, KeyScope::Log, "k", &value[1..]);
     drop(log);
     let log = GroupOptions::new().wal(wal().encryption(with_keys(&[1]))).open_on(on(&disk)).unwrap();
@@ -156,10 +157,7 @@ fn a_key_that_exceeds_a_lowered_limit_is_named() {
     put(&with_groups(log), GROUP, "large", [1; 100_000]);
     let log = open(&disk);
     let refused = log.erase().unwrap_err();
-    assert!(
-        matches!(&refused, Error::KeyNotRelocated { scope: GROUP, key, .. } if key == b"large"),
-        "{refused}"
-    );
+    assert_matches!(&refused, Error::KeyNotRelocated { scope: GROUP, key, .. } if key == b"large");
     commit(&log, |batch| batch.delete(GROUP, b"large")).unwrap();
     log.erase().unwrap();
 }
@@ -179,7 +177,7 @@ fn keys_conflict_only_with_the_removal_of_their_group() {
     assert_eq!(log.get(0, b"key").unwrap().unwrap(), b"second");
     log.remove_group(0).unwrap();
     log.create_group(0, None).unwrap();
-    assert!(matches!(log.commit(too_late), Err(Error::NoSuchGroup { group: 0 })));
+    assert_matches!(log.commit(too_late), Err(Error::NoSuchGroup { group: 0 }));
     assert_eq!(all_keys(&log), Keys::new());
 }
 
@@ -234,7 +232,7 @@ fn a_refused_merge_changes_neither_batch() {
         assert_eq!(batches.each_ref().map(WriteBatch::size_in_log), sizes);
     }
     let foreign = with_three_entries();
-    assert!(matches!(log.batch().merge(&mut staged(&foreign, PUT)), Err(Error::ForeignBatch)));
+    assert_matches!(log.batch().merge(&mut staged(&foreign, PUT)), Err(Error::ForeignBatch));
 }
 
 #[test]
@@ -248,7 +246,7 @@ fn a_merged_batch_conflicts_with_what_either_part_does() {
             let mut younger = log.batch();
             parts.iter_mut().for_each(|part| batch.merge(part).unwrap());
             younger.merge(&mut batch).unwrap();
-            assert!(matches!(log.commit(younger), Err(Error::BatchConflict { group: 0 })));
+            assert_matches!(log.commit(younger), Err(Error::BatchConflict { group: 0 }));
         }
     }
 }

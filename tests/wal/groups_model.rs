@@ -3,6 +3,7 @@
 //! and the log have keys, and some batches are merged from two parts. Segments are small, so purges
 //! relocate and release constantly.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,7 @@ fn options(segment: u64) -> GroupOptions {
         .block_align(512)
         .mmap(false)
         .threads(false)
-        .idle_marker(Duration::from_secs(3600));
+        .idle_marker(Duration::from_hours(1));
     GroupOptions::new().wal(wal)
 }
 
@@ -200,11 +201,11 @@ fn stage(batch: &mut WriteBatch, models: &mut Models, ops: &[(u64, Op)]) {
             }
             (Op::Create { after: at }, Some(_)) => {
                 let refused = batch.create_group(*id, position(*at), State::new()).unwrap_err();
-                assert!(matches!(refused, Error::GroupExists { .. }), "{refused}");
+                assert_matches!(refused, Error::GroupExists { .. });
             }
             (_, None) => {
                 let refused = batch.remove_group(*id).unwrap_err();
-                assert!(matches!(refused, Error::NoSuchGroup { .. }), "{refused}");
+                assert_matches!(refused, Error::NoSuchGroup { .. });
             }
             (Op::Key { key, size, .. }, Some(mut model)) => {
                 write_key(batch, KeyScope::Group(*id), &mut model.keys, *key, *size);
@@ -228,7 +229,7 @@ fn stage(batch: &mut WriteBatch, models: &mut Models, ops: &[(u64, Op)]) {
                     model.entries.push((*term, *kind, payload));
                 }
                 after.insert(*id, model);
-                assert!(matches!(batch.append(*id, end + count + 1), Err(Error::Gap { .. })));
+                assert_matches!(batch.append(*id, end + count + 1), Err(Error::Gap { .. }));
             }
             (Op::Truncate { back }, Some(mut model)) => {
                 let from = end.saturating_sub(*back).max(first);
@@ -236,7 +237,7 @@ fn stage(batch: &mut WriteBatch, models: &mut Models, ops: &[(u64, Op)]) {
                 model.truncate(from);
                 after.insert(*id, model);
                 if first > 0 {
-                    assert!(matches!(batch.truncate(*id, first - 1), Err(Error::BelowFirst { .. })));
+                    assert_matches!(batch.truncate(*id, first - 1), Err(Error::BelowFirst { .. }));
                 }
             }
             (Op::Purge { at, beyond, term }, Some(mut model)) => {
@@ -244,7 +245,7 @@ fn stage(batch: &mut WriteBatch, models: &mut Models, ops: &[(u64, Op)]) {
                 let to = Position { index, term: model.term(index).unwrap_or(*term) };
                 if let Some(true) = model.term(index).map(|_| index >= first) {
                     let other = Position { index, term: to.term + 1 };
-                    assert!(matches!(batch.purge(*id, other), Err(Error::TermMismatch { .. })));
+                    assert_matches!(batch.purge(*id, other), Err(Error::TermMismatch { .. }));
                 }
                 batch.purge(*id, to).unwrap();
                 model.purge(to);
@@ -316,7 +317,7 @@ fn conflict(log: &GroupLog, models: &mut Models, id: u64) {
     log.commit(first).unwrap();
     model.fields.insert(field, (at, b"first".to_vec()));
     let refused = log.commit(second).unwrap_err();
-    assert!(matches!(refused, Error::BatchConflict { group } if group == id), "{refused}");
+    assert_matches!(refused, Error::BatchConflict { group } if group == id);
 }
 
 fn keys_of(log: &GroupLog, scope: KeyScope) -> Keys {

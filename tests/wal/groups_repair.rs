@@ -1,6 +1,7 @@
 //! A repair by dropping groups drops only those that need an unreadable record. It reports them
 //! first and can be undone byte for byte. `raft_log::repair` has the tests for Raft.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ fn wal() -> Options {
         .block_align(512)
         .mmap(false)
         .threads(false)
-        .idle_marker(Duration::from_secs(3600))
+        .idle_marker(Duration::from_hours(1))
 }
 
 fn on(disk: &SimDisk) -> Arc<dyn Disk> {
@@ -157,7 +158,7 @@ fn unattributable_corruption_is_refused() {
     let bytes = files.get_mut(&name).unwrap();
     let footer = bytes.len() - 4096;
     bytes[footer..].fill(0);
-    assert!(matches!(refused(&files), RepairProblem::NoFooter | RepairProblem::DamagedFooter));
+    assert_matches!(refused(&files), RepairProblem::NoFooter | RepairProblem::DamagedFooter);
     // A missing segment.
     let mut files = whole;
     let oldest = segments(&files).remove(0);
@@ -173,7 +174,7 @@ fn stale_plan_and_wrong_owner_are_refused() {
     let plan = plan(&disk).unwrap();
     let log = open(&disk);
     let locked = plan.apply(None).unwrap_err();
-    assert!(matches!(locked, Error::Log(seawall::Error::Locked { .. })), "{locked}");
+    assert_matches!(locked, Error::Log(seawall::Error::Locked { .. }));
     log.group(3).unwrap().append(&["more"]).unwrap().1.wait().unwrap();
     log.close().unwrap();
     drop(log);

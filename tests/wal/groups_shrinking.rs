@@ -1,6 +1,7 @@
 //! A log that may shrink its segments leaves long-lived entries in place. `groups_model.rs` has the
 //! random search.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -452,7 +453,7 @@ fn a_missing_shrunk_segment_is_refused() {
     let (disk, names) = closed_and_shrunk();
     disk.take(&names[1]).unwrap();
     let refused = GroupOptions::new().wal(wal()).open_on(on(&disk)).unwrap_err();
-    assert!(matches!(refused, seawall::groups::Error::Log(seawall::Error::Corruption(_))), "{refused}");
+    assert_matches!(refused, seawall::groups::Error::Log(seawall::Error::Corruption(_)));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Segments start small and grow with the write volume. A batch of any allowed size is accepted
 //! right away.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,7 +26,7 @@ fn sizes(dir: &Path) -> Vec<u64> {
 fn until_ready(dir: &Path, expected: &[u64]) {
     let begun = Instant::now();
     while sizes(dir) != expected {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{:?}, not {expected:?}", sizes(dir));
+        assert!(begun.elapsed() < Duration::from_mins(1), "{:?}, not {expected:?}", sizes(dir));
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -96,7 +97,7 @@ fn large_first_batch() {
             "try" => loop {
                 match wal.try_submit(&batch) {
                     Ok(ticket) => break ticket.wait().unwrap().first,
-                    Err(e) => assert!(matches!(e, seawall::TrySubmitError::WouldBlock(_)), "{e}"),
+                    Err(e) => assert_matches!(e, seawall::TrySubmitError::WouldBlock(_)),
                 }
                 std::thread::sleep(Duration::from_millis(1));
             },
@@ -109,7 +110,7 @@ fn large_first_batch() {
         let small = wal.append(b"small").unwrap();
         let begun = Instant::now();
         while sizes(dir.path()).contains(&1) {
-            assert!(begun.elapsed() < Duration::from_secs(60), "{how}: {:?}", sizes(dir.path()));
+            assert!(begun.elapsed() < Duration::from_mins(1), "{how}: {:?}", sizes(dir.path()));
             std::thread::sleep(Duration::from_millis(5));
         }
         drop(wal);

@@ -2,6 +2,7 @@
 //! oversized segment of its own. `crash_states.rs` searches the crashes, and
 //! `batches_of_a_gibibyte.rs` has the limit itself.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -76,12 +77,12 @@ fn more_than_a_gibibyte_is_refused_at_once() {
     let wal = open(&small_segments(), &SimDisk::new());
     // Nothing touches these pages, so they take no memory.
     let huge = vec![0; (1 << 30) + 1];
-    assert!(matches!(wal.append(&huge), Err(Error::RecordTooLarge { max: 0x4000_0000, .. })));
+    assert_matches!(wal.append(&huge), Err(Error::RecordTooLarge { max: 0x4000_0000, .. }));
     let mut batch = wal.batch();
     batch.push(&huge[..2 * MIB]);
     batch.push(&huge[1..]);
     assert!(batch.capacity() < 8 * MIB);
-    assert!(matches!(wal.commit(&batch), Err(Error::BatchTooLarge { .. })));
+    assert_matches!(wal.commit(&batch), Err(Error::BatchTooLarge { .. }));
     wal.append(b"small").unwrap();
     assert_eq!(lengths(&wal), [5]);
 }
@@ -97,7 +98,7 @@ fn every_way_to_submit_takes_an_oversized_batch() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     drop(runtime.block_on(wal.submit_async(&batch)).unwrap());
     while let Err(e) = wal.try_submit(&batch) {
-        assert!(matches!(e, seawall::TrySubmitError::WouldBlock(_)), "{e}");
+        assert_matches!(e, seawall::TrySubmitError::WouldBlock(_));
         std::thread::sleep(Duration::from_millis(1));
     }
     drop(wal.write(&batch).unwrap());
@@ -162,7 +163,7 @@ fn the_segment_of_an_abandoned_batch_is_deleted() {
         let options = small_segments().threads(false);
         let mut wal = open(&options, &disk);
         wal.append(b"small").unwrap();
-        assert!(matches!(wal.try_submit(batch_of(&wal, MIB)), Err(seawall::TrySubmitError::WouldBlock(_))));
+        assert_matches!(wal.try_submit(batch_of(&wal, MIB)), Err(seawall::TrySubmitError::WouldBlock(_)));
         wal.append(b"small").unwrap();
         assert_eq!(oversized_files(&disk), 1);
         if is_killed {
@@ -199,7 +200,7 @@ fn a_disk_without_space_for_the_batch_takes_smaller_ones() {
             // Other callers in between do not keep the error from this one.
             while let seawall::TrySubmitError::WouldBlock(_) = wal.try_submit(&large).unwrap_err() {
                 drop(wal.try_submit(Batch::new()));
-                assert!(begun.elapsed() < Duration::from_secs(60));
+                assert!(begun.elapsed() < Duration::from_mins(1));
             }
         }
         disk.set_space(None);

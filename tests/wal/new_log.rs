@@ -12,7 +12,7 @@ use seawall_test_support::search::sized;
 
 /// A log that never counts as idle, so that its syncs do not depend on timing.
 fn options(threads: bool) -> Options {
-    Options::new().threads(threads).idle_marker(Duration::from_secs(3600))
+    Options::new().threads(threads).idle_marker(Duration::from_hours(1))
 }
 
 fn open(options: &Options, disk: &SimDisk) -> Wal {
@@ -70,7 +70,7 @@ fn w4_idle_log_records_its_first_block_in_both_slots() {
     wal.append(b"a record").unwrap();
     let begun = Instant::now();
     while slots(&disk).iter().filter(|slot| slot.newest.is_some()).count() < 2 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{:?}", slots(&disk));
+        assert!(begun.elapsed() < Duration::from_mins(1), "{:?}", slots(&disk));
         std::thread::sleep(Duration::from_millis(1));
     }
 }

@@ -1,6 +1,7 @@
 //! W4: no corruption of the newest segment file, at any point in time, silently loses acknowledged
 //! data.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -118,7 +119,7 @@ fn w4_lost_first_block_is_detected() {
     bytes[2 * PAGE..].fill(0);
     found.put(&name, bytes);
     let error = open(&found.kill()).unwrap_err();
-    assert!(matches!(&error, Error::Corruption(c) if c.lsns.start <= lsn), "{error}");
+    assert_matches!(&error, Error::Corruption(c) if c.lsns.start <= lsn);
     let disk: Arc<dyn Disk> = Arc::new(found);
     assert!(!verify_on(&disk).unwrap().is_ok());
 }
@@ -148,7 +149,7 @@ fn zeroed_newest_block_looks_unwritten() {
     wal.close().unwrap();
     let found = disk.kill();
     zeroed(&found);
-    assert!(matches!(open(&found), Err(Error::Corruption(_))));
+    assert_matches!(open(&found), Err(Error::Corruption(_)));
 }
 
 /// A log with threads verifies a long segment on several cores.

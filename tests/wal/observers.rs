@@ -1,5 +1,6 @@
 //! Observer events and statistics agree, and an observer that panics leaves no caller waiting.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -149,7 +150,7 @@ fn histograms_count_each_block_once() {
 fn truncation_at_open_is_reported() {
     let disk = SimDisk::new();
     // Keep a marker block from hitting the failing sync first.
-    let wal = options().idle_marker(Duration::from_secs(3600)).open_on(Arc::new(disk.clone())).unwrap();
+    let wal = options().idle_marker(Duration::from_hours(1)).open_on(Arc::new(disk.clone())).unwrap();
     wal.append([1; 100]).unwrap();
     assert_eq!((wal.stats().recoveries, wal.stats().cuts), (0, 0), "a new log recovers nothing");
     // The power fails between the write and the sync, so any subset of the block may survive.
@@ -270,9 +271,9 @@ fn panic_on_background_thread_poisons_log() {
         // No caller waits, so the commit thread flushes. Segments fill up, so the segment manager
         // preallocates.
         let error = with_timeout(move || (0..).find_map(|_| log.submit(one(&[0; 8000])).err())).unwrap();
-        assert!(matches!(&error, Error::Poisoned { .. }), "{error}");
+        assert_matches!(&error, Error::Poisoned { .. });
         assert!(error.to_string().contains(thread), "{error}");
-        assert!(matches!(wal.append(b"x"), Err(Error::Poisoned { .. })));
+        assert_matches!(wal.append(b"x"), Err(Error::Poisoned { .. }));
         assert!(wal.close().is_err());
         assert_eq!(observer.poisoned.load(Ordering::Relaxed), 1);
     }

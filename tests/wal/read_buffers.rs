@@ -32,7 +32,7 @@ fn fill(wal: &Wal, rounds: usize) {
 fn await_footers(wal: &Wal) {
     let begun = Instant::now();
     while wal.segments().iter().rev().skip(1).any(|segment| segment.footer_bytes == 0) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "a footer is not written: {:?}", wal.segments());
+        assert!(begun.elapsed() < Duration::from_mins(1), "a footer is not written: {:?}", wal.segments());
         std::thread::sleep(Duration::from_millis(1));
     }
 }
@@ -69,7 +69,7 @@ fn summary_survives_recycling() {
 fn space_pinned_by_buffers_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     // A marker block after the first record would leave its segment no room for a second one.
-    let options = Options::new().idle_marker(Duration::from_secs(3600));
+    let options = Options::new().idle_marker(Duration::from_hours(1));
     let wal = options.segment_size(32 << 10).spare_segments(0).open(dir.path()).unwrap();
     fill(&wal, 9);
     // Until its footer is written, the log itself may hold a segment.

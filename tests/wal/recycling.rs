@@ -14,7 +14,7 @@ const OTHERS: usize = 3;
 
 fn options() -> Options {
     let options = Options::new().segment_size(24 << 10).block_align(4096).spare_segments(SPARES);
-    options.threads(false).idle_marker(Duration::from_secs(3600))
+    options.threads(false).idle_marker(Duration::from_hours(1))
 }
 
 fn open(disk: &SimDisk) -> Wal {
@@ -83,7 +83,7 @@ fn fewer_spares_on_nearly_full_disk() {
         let disk = SimDisk::new();
         disk.set_space(space);
         let options =
-            Options::new().segment_size(SEGMENT).threads(false).idle_marker(Duration::from_secs(3600));
+            Options::new().segment_size(SEGMENT).threads(false).idle_marker(Duration::from_hours(1));
         let wal = options.open_on(Arc::new(disk.clone())).unwrap();
         for _ in 0..3 {
             for n in 0..200 {

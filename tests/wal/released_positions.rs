@@ -1,5 +1,6 @@
 //! No reader skips silently: each one fails at a position that was released, purged or trimmed.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -26,7 +27,7 @@ fn readers(wal: &Wal, from: Lsn) -> [Box<dyn Iterator<Item = Result<Record>>>; 2
 #[track_caller]
 fn assert_released(wal: &Wal, mut reader: impl Iterator<Item = Result<Record>>) {
     let item = reader.next().map(|item| item.map(|record| record.lsn()));
-    assert!(matches!(item, Some(Err(Error::Released { first, .. })) if first == wal.first_lsn()), "{item:?}");
+    assert_matches!(item, Some(Err(Error::Released { first, .. })) if first == wal.first_lsn());
     assert!(reader.next().is_none());
 }
 
@@ -46,9 +47,9 @@ fn iterators_fail_at_every_released_record() {
                 }
             }
         }
-        assert!(matches!(wal.read(lsns[0]), Err(Error::Released { .. })));
-        assert!(matches!(wal.reader().read(lsns[0]), Err(Error::Released { .. })));
-        assert!(matches!(wal.time_of(lsns[0]), Err(Error::Released { .. })));
+        assert_matches!(wal.read(lsns[0]), Err(Error::Released { .. }));
+        assert_matches!(wal.reader().read(lsns[0]), Err(Error::Released { .. }));
+        assert_matches!(wal.time_of(lsns[0]), Err(Error::Released { .. }));
     };
     check(&wal);
     wal.close().unwrap();
@@ -140,7 +141,7 @@ fn a_stream_and_its_group_fail_at_a_trimmed_position() {
     for offset in [0, 9] {
         assert!(stream.wait_for(offset).unwrap());
         let read = stream.read(offset, u64::MAX);
-        assert!(matches!(read, Err(streams::Error::Trimmed { first: 10, .. })), "{read:?}");
+        assert_matches!(read, Err(streams::Error::Trimmed { first: 10, .. }));
         assert_eq!(stream.record_at(offset).unwrap(), None);
     }
     assert_eq!(stream.read(15, 1).unwrap()[0].offsets, 10..20);
@@ -149,12 +150,12 @@ fn a_stream_and_its_group_fail_at_a_trimmed_position() {
     let indexes = group.indexes().unwrap();
     assert!(group.wait_for(indexes.start - 1).unwrap());
     let read = group.entries(indexes.start - 1..indexes.end, u64::MAX);
-    assert!(matches!(read, Err(groups::Error::BelowFirst { .. })), "{read:?}");
+    assert_matches!(read, Err(groups::Error::BelowFirst { .. }));
 
     // A stream without any record must not look like one that the consumer has caught up with.
     env.set_clock(START + 4 * HOUR);
     streams.trim(|_| for_an_hour()).unwrap();
-    assert!(matches!(stream.read(19, 1), Err(streams::Error::Trimmed { offset: 19, first: 20 })));
+    assert_matches!(stream.read(19, 1), Err(streams::Error::Trimmed { offset: 19, first: 20 }));
     assert!(stream.read(20, 1).unwrap().is_empty());
 }
 
@@ -177,7 +178,7 @@ fn readers_that_race_with_trims_get_their_position_or_an_error() {
                 let indexes = stream.group().indexes().unwrap();
                 match stream.group().entries(indexes.clone(), u64::MAX) {
                     Ok(read) => assert!(read.iter().map(|entry| entry.index).eq(indexes)),
-                    Err(e) => assert!(matches!(e, groups::Error::BelowFirst { .. }), "{e}"),
+                    Err(e) => assert_matches!(e, groups::Error::BelowFirst { .. }),
                 }
             }
         });

@@ -2,6 +2,7 @@
 //! be undone bit for bit. A crash during a repair leaves the old log, the new log, or a state from
 //! which an undo restores the old log.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use seawall::error::{CorruptionReason, RepairProblem};
@@ -357,8 +358,8 @@ fn refused_repair_changes_nothing() {
     // The log is locked. A corrupt log has no writer, but a tool may hold the lock.
     let lock = disk.lock("lock").unwrap();
     let e = plan.apply(None).unwrap_err();
-    assert!(matches!(e, Error::Locked { .. }), "{e}");
-    assert!(matches!(undo_first(&disk).unwrap_err(), Error::Locked { .. }));
+    assert_matches!(e, Error::Locked { .. });
+    assert_matches!(undo_first(&disk).unwrap_err(), Error::Locked { .. });
     drop(lock);
     // The log changed after the plan was made.
     let name = members(&files).pop().unwrap();
@@ -399,7 +400,7 @@ fn undo_into_another_log_is_refused() {
     repair(&repaired, REBUILD).unwrap();
     let before = own(&other);
     let undone = undo(&on(&other), &on(&repaired).subdir("repair-1").unwrap());
-    assert!(matches!(undone, Err(Error::Repair { problem: RepairProblem::OtherLog, .. })), "{undone:?}");
+    assert_matches!(undone, Err(Error::Repair { problem: RepairProblem::OtherLog, .. }));
     assert!(own(&other) == before);
     undo_first(&repaired).unwrap();
 }
@@ -534,7 +535,7 @@ fn superblock_rebuild_refuses_gap() {
     plan.apply(None).unwrap();
     assert!(is_refused(&disk));
     let wrong = Choice::RebuildSuperblock { owner: None, oldest: Some(SegmentId::new(999)) };
-    assert!(matches!(Plan::of(&on(&disk_of(&files)), wrong), Err(Error::Repair { .. })));
+    assert_matches!(Plan::of(&on(&disk_of(&files)), wrong), Err(Error::Repair { .. }));
 }
 
 /// After a crash the log is either refused as before or has its superblock, and rerunning the

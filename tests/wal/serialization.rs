@@ -7,7 +7,7 @@ use seawall::{Options, Wal, verify};
 use serde_json::{Value, json};
 
 fn log(dir: &std::path::Path) -> Wal {
-    let wal = Options::new().idle_marker(Duration::from_secs(3600)).open(dir).unwrap();
+    let wal = Options::new().idle_marker(Duration::from_hours(1)).open(dir).unwrap();
     wal.append([1; 300]).unwrap();
     wal.append([2; 300]).unwrap();
     wal

@@ -1,6 +1,7 @@
 //! Several layers share one log. Each keeps its own index in log order, holds the records that it
 //! needs, and leaves the other layers' records alone.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use seawall_test_support::common::idle::until_undisturbed;
 use seawall_test_support::raw_records;
 
 fn options() -> Options {
-    Options::new().segment_size(64 << 10).block_align(512).idle_marker(Duration::from_secs(3600))
+    Options::new().segment_size(64 << 10).block_align(512).idle_marker(Duration::from_hours(1))
 }
 
 /// Why this test's layer refuses a batch.
@@ -173,10 +174,11 @@ fn deferred_flush_shares_next_sync() {
     lazily(&wal, b"waited for").wait().unwrap();
     // So does awaiting it, even after the commit thread has gone to sleep.
     std::thread::sleep(Duration::from_secs(2));
-    let awaited =
-        tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(async {
-            tokio::time::timeout(Duration::from_secs(60), lazily(&wal, b"awaited")).await
-        });
+    let awaited = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .unwrap()
+        .block_on(async { tokio::time::timeout(Duration::from_mins(1), lazily(&wal, b"awaited")).await });
     awaited.expect("it is never flushed").unwrap();
     // So does closing the log.
     drop(lazily(&wal, b"closed"));
@@ -206,7 +208,7 @@ fn hold_prevents_release() {
     assert_eq!(wal.first_lsn(), wal.segments()[0].first_lsn);
     assert!(wal.first_lsn() <= middle && wal.segments()[0].end_lsn > middle, "{:?}", wal.segments());
     let released = wal.hold(Lsn::ZERO).unwrap_err();
-    assert!(matches!(released, Error::Released { .. }), "{released}");
+    assert_matches!(released, Error::Released { .. });
 
     // A hold only moves forward. Dropping it allows the release.
     low.advance(Lsn::ZERO);
@@ -277,7 +279,7 @@ fn group_log_refuses_plain_log() {
     let records = plain_log(dir.path());
     let groups = GroupOptions::new().wal(options().owner(3)).purge_in_background(64 << 10);
     let refused = groups.open(dir.path()).unwrap_err();
-    assert!(matches!(refused, groups::Error::NotGroups { .. }), "{refused}");
+    assert_matches!(refused, groups::Error::NotGroups { .. });
 
     let wal = options().open(dir.path()).unwrap();
     assert_eq!(wal.owner(), None);
@@ -306,6 +308,6 @@ fn owner_is_set_once() {
         assert_eq!(wal.owner(), Some(3));
         wal.close().unwrap();
     }
-    assert!(matches!(options().owner(4).open(dir.path()), Err(Error::OwnerMismatch { .. })));
+    assert_matches!(options().owner(4).open(dir.path()), Err(Error::OwnerMismatch { .. }));
     assert_eq!(options().open(dir.path()).unwrap().owner(), Some(3));
 }

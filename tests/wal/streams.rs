@@ -1,6 +1,7 @@
 //! Named streams: offsets, times and retention, compared with a plain list over restarts and
 //! purges.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::ops::Range;
@@ -196,9 +197,9 @@ fn a_name_has_one_stream_until_it_is_removed() {
     assert_eq!(streams.stream("täglich/1").unwrap().append(b"0").unwrap(), 0);
     for name in ["", &"x".repeat(1025)] {
         let refused = streams.stream(name).unwrap_err();
-        assert!(matches!(refused, Error::Name { len, max: 1024 } if len == name.len()), "{refused}");
+        assert_matches!(refused, Error::Name { len, max: 1024 } if len == name.len());
     }
-    assert!(matches!(streams.stream("a").unwrap().write(b"", 0), Err(Error::Count { count: 0 })));
+    assert_matches!(streams.stream("a").unwrap().write(b"", 0), Err(Error::Count { count: 0 }));
     assert!(streams.remove("täglich/1").unwrap() && !streams.remove("täglich/1").unwrap());
     assert!(streams.find("täglich/1").is_none());
     assert_eq!(streams.stream("täglich/1").unwrap().offsets().unwrap(), 0..0);
@@ -237,14 +238,14 @@ fn a_consumer_is_woken_for_its_message_and_for_no_other() {
     let before = woken.0.load(Ordering::Relaxed);
     ticket.wait().unwrap();
     assert_eq!(woken.0.load(Ordering::Relaxed), before + 1);
-    assert!(matches!(message.as_mut().poll(&mut context), Poll::Ready(Ok(true))));
+    assert_matches!(message.as_mut().poll(&mut context), Poll::Ready(Ok(true)));
 
     let mut never = pin!(mine.wait_for_async(10_000));
     assert!(never.as_mut().poll(&mut context).is_pending());
     let before = woken.0.load(Ordering::Relaxed);
     streams.log().close().unwrap();
     assert!(woken.0.load(Ordering::Relaxed) > before, "the end of the log is worth knowing");
-    assert!(matches!(never.as_mut().poll(&mut context), Poll::Ready(Ok(false))));
+    assert_matches!(never.as_mut().poll(&mut context), Poll::Ready(Ok(false)));
 }
 
 /// A consumer that alternates between `wait_for` and `read` must neither spin nor hang on an
@@ -262,7 +263,7 @@ fn waiting_for_a_trimmed_offset_of_an_empty_stream_ends_at_once() {
     let waker = Arc::new(Woken::default()).into();
     let mut context = Context::from_waker(&waker);
     let mut message = pin!(stream.wait_for_async(offset));
-    assert!(matches!(message.as_mut().poll(&mut context), Poll::Ready(Ok(true))));
-    assert!(matches!(stream.read(offset, u64::MAX), Err(Error::Trimmed { offset: 0, first: 1 })));
+    assert_matches!(message.as_mut().poll(&mut context), Poll::Ready(Ok(true)));
+    assert_matches!(stream.read(offset, u64::MAX), Err(Error::Trimmed { offset: 0, first: 1 }));
     assert!(pin!(stream.wait_for_async(1)).poll(&mut context).is_pending());
 }

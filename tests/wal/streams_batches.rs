@@ -1,5 +1,6 @@
 //! Atomic batches across streams, consumer positions and stream ids.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -36,7 +37,7 @@ fn a_batch_is_applied_whole_or_not_at_all() {
     bad[5].append(&inbox, vec![0; 1 << 20], 1);
     let errors = bad.map(|batch| streams.commit(&batch).unwrap_err());
     assert!(matches!(errors[0], Error::Count { .. }) && errors[1].is_removed(), "{errors:?}");
-    assert!(matches!(errors[2..4], [Error::Position { offset: 502, end: 501 }, Error::Name { .. }]));
+    assert_matches!(errors[2..4], [Error::Position { offset: 502, end: 501 }, Error::Name { .. }]);
     assert!(outbox.offsets().unwrap().is_empty() && inbox.positions().unwrap().is_empty());
 
     assert_eq!(streams.commit(&good()).unwrap(), [0..2, 500..501, 2..5]);

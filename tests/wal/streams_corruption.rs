@@ -1,6 +1,7 @@
 //! An unreadable record does not stop retention, stays visible, and is not lost while it can still
 //! be read or repaired.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -43,7 +44,7 @@ fn check_that_only_the_victim_is_lost(env: &Env, keep_audit: Keep) -> Streams {
     assert_eq!(audit.read(0, u64::MAX).unwrap()[0].payload, "before");
     assert_eq!(audit.read(2, u64::MAX).unwrap()[0].payload, "after");
     let error = audit.read(1, u64::MAX).unwrap_err();
-    assert!(matches!(error, Error::Groups(GroupError::Log(seawall::Error::Corruption(_)))), "{error}");
+    assert_matches!(error, Error::Groups(GroupError::Log(seawall::Error::Corruption(_))));
     streams
 }
 

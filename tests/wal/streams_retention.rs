@@ -233,7 +233,7 @@ fn the_expired_messages_of_a_quiet_stream_can_be_erased() {
 
     use seawall_test_support::encryption::files_with;
 
-    const DAY: std::time::Duration = std::time::Duration::from_secs(86_400);
+    const DAY: std::time::Duration = std::time::Duration::from_hours(24);
     let dir = tempfile::tempdir().unwrap();
     let days = std::sync::Arc::new(AtomicU64::new(20_000));
     let today = std::sync::Arc::clone(&days);

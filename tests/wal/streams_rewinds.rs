@@ -1,6 +1,7 @@
 //! Whenever a stream uses offsets again, its consumers find out. `streams_model` combines these
 //! events at random.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,7 +47,7 @@ fn a_consumer_beyond_a_restored_end_finds_out() {
     let restored = Streams::open(backup.path()).unwrap();
     let stream = restored.stream("orders").unwrap();
     assert_ne!(stream.id(), orders.id());
-    assert!(matches!(stream.read(100, 1), Err(Error::Position { offset: 100, end: 40 })));
+    assert_matches!(stream.read(100, 1), Err(Error::Position { offset: 100, end: 40 }));
     assert!(stream.read(40, 1).unwrap().is_empty());
 
     restored.log().close().unwrap();
@@ -111,7 +112,7 @@ fn a_truncation_conflicts_with_a_position_that_it_has_not_seen() {
     store_position(&streams, &stream, "slow", 2);
     let stale = truncation(&stream, 4);
     store_position(&streams, &stream, "fast", 10);
-    assert!(matches!(streams.log().commit(stale), Err(GroupError::BatchConflict { .. })));
+    assert_matches!(streams.log().commit(stale), Err(GroupError::BatchConflict { .. }));
 
     let mut twice = truncation(&stream, 6);
     twice.truncate(stream.group().id(), 4).unwrap();
@@ -146,8 +147,8 @@ fn waiting_for_a_lost_offset_fails() {
     let restored = Streams::open(backup.path()).unwrap();
     for stream in [orders, restored.stream("orders").unwrap()] {
         let lost = poll_once(stream.wait_for_async(10));
-        assert!(matches!(lost, Poll::Ready(Err(Error::Position { offset: 10, end: 4 }))), "{lost:?}");
-        assert!(matches!(stream.wait_for(10), Err(Error::Position { offset: 10, end: 4 })));
+        assert_matches!(lost, Poll::Ready(Err(Error::Position { offset: 10, end: 4 })));
+        assert_matches!(stream.wait_for(10), Err(Error::Position { offset: 10, end: 4 }));
         assert!(poll_once(stream.wait_for_async(4)).is_pending());
         assert!(stream.wait_for(3).unwrap());
     }
@@ -173,10 +174,10 @@ fn a_blocked_waiter_finds_out_about_a_truncation() {
         streams.log().commit(truncation(&stream, 4)).unwrap();
         assert!(woken.0.load(Ordering::Relaxed));
         let outcome = outcome.recv_timeout(std::time::Duration::from_secs(30)).unwrap();
-        assert!(matches!(outcome, Err(Error::Position { offset: 11, end: 4 })));
+        assert_matches!(outcome, Err(Error::Position { offset: 11, end: 4 }));
         append(&stream, replacements);
         let lost = task.as_mut().poll(&mut context);
-        assert!(matches!(lost, Poll::Ready(Err(Error::Position { offset: 10, .. }))), "{lost:?}");
+        assert_matches!(lost, Poll::Ready(Err(Error::Position { offset: 10, .. })));
     }
 }
 
@@ -214,14 +215,14 @@ fn a_consumer_of_the_restored_stream_may_wait_ahead_of_its_end() {
         start(&stream);
         assert!(stream.read(8, 1).unwrap().is_empty());
         assert!(poll_once(stream.clone().wait_for_async(8)).is_pending());
-        assert!(matches!(of_stale_consumer.read(8, 1), Err(Error::Position { offset: 8, end: 4 })));
+        assert_matches!(of_stale_consumer.read(8, 1), Err(Error::Position { offset: 8, end: 4 }));
     }
     let stream = streams.stream("orders").unwrap();
     let mut wait = pin!(stream.wait_for_async(stream.offsets().unwrap().end + 4));
     let mut context = Context::from_waker(Waker::noop());
     assert!(wait.as_mut().poll(&mut context).is_pending());
     append(&stream, 5);
-    assert!(matches!(wait.poll(&mut context), Poll::Ready(Ok(true))));
+    assert_matches!(wait.poll(&mut context), Poll::Ready(Ok(true)));
 }
 
 #[test]

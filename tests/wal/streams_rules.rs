@@ -1,5 +1,6 @@
 //! The rules of streams hold for every handle, and for direct writes to their groups.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use seawall::Flush;
@@ -191,10 +192,7 @@ fn a_tag_of_a_newer_version_is_refused_as_newer() {
     log.create_group_with(1, None, State::new().with(NAME, newer, b"orders")).unwrap();
     let error = Streams::of(log).unwrap_err();
     let problem = ContentProblem::UnknownVersion(2);
-    assert!(
-        matches!(error, Error::Groups(GroupError::Content { problem: p, .. }) if p == problem),
-        "{error}"
-    );
+    assert_matches!(error, Error::Groups(GroupError::Content { problem: p, .. }) if p == problem);
 }
 
 /// A log with each kind of tag, and with a tombstone that a footer lists.

@@ -1,6 +1,7 @@
 //! The superblock follows the durable LSN of a running log, so that a zeroed or reverted tail is
 //! noticed unless it is very young.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -44,7 +45,7 @@ fn assert_revert_is_refused(disk: &SimDisk, earlier: Vec<u8>) {
     let name = first_segment(&crashed);
     crashed.remove(&name).unwrap();
     crashed.put(&name, earlier);
-    assert!(matches!(open(&crashed), Err(Error::Corruption(_))));
+    assert_matches!(open(&crashed), Err(Error::Corruption(_)));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! `Wal::write`: written batches survive a process kill at any I/O call. A power failure leaves
 //! whole batches in order, including all durable ones. The log syncs in the background.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -191,7 +192,7 @@ fn failed_write_is_retried_or_poisons() {
     wal.append(b"first").unwrap();
     disk.plan(FaultPlan::none().with(Trigger::From(Call::Write, 0), Fault::Os(5)));
     let failed = wal.write(batch(0, &mut Rng::new(0))).unwrap_err();
-    assert!(matches!(failed, Error::Poisoned { .. }), "{failed}");
+    assert_matches!(failed, Error::Poisoned { .. });
 }
 
 #[test]
@@ -247,7 +248,7 @@ fn view_hides_later_batches() {
         let (_, ticket) = stream.write(later).unwrap();
         assert_eq!((segment.count().unwrap(), segment.heads().count(), segment.salvage().count()), seen);
         assert_eq!(GroupView::of(&view).unwrap().indexes(7), Some(0..2));
-        assert!(matches!(segment.read(ticket.lsns().first), Err(Error::NotFound { .. })));
+        assert_matches!(segment.read(ticket.lsns().first), Err(Error::NotFound { .. }));
     }
 }
 
@@ -379,7 +380,7 @@ fn background_sync_covers_many_batches() {
 #[test]
 fn waiting_triggers_immediate_sync() {
     let dir = tempfile::tempdir().unwrap();
-    let wal = Options::new().sync_every(Duration::from_secs(3600)).open(dir.path()).unwrap();
+    let wal = Options::new().sync_every(Duration::from_hours(1)).open(dir.path()).unwrap();
     let ticket = wal.write(batch(0, &mut Rng::new(0))).unwrap();
     ticket.wait().unwrap();
     let ticket = wal.write(batch(1, &mut Rng::new(1))).unwrap();

@@ -1,6 +1,7 @@
 //! What the store does for a loop that the harness's does not resemble: one that creates its
 //! `RawNode` itself, writes batches, or stops between two calls.
 
+use std::assert_matches;
 use std::io::Write as _;
 use std::sync::Arc;
 
@@ -117,7 +118,7 @@ fn a_group_has_one_raw_node() {
     assert_eq!(problem_of(start(&storage, 1)), StartProblem::AlreadyDriven);
     drop(first);
     let (driven, _ready_loop) = ReadyLoop::start(&Config::new(1), storage, &logger()).unwrap();
-    assert!(matches!(SafeStorage::save_commit(&driven), Err(Error::ReadyTakenElsewhere { .. })));
+    assert_matches!(SafeStorage::save_commit(&driven), Err(Error::ReadyTakenElsewhere { .. }));
 }
 
 /// A follower with the entries 1 to 3, and the Ready that commits the first two.
@@ -244,7 +245,7 @@ fn a_member_that_joins_without_a_snapshot_does_not_become_the_only_voter() {
     raw.step(append).unwrap();
     let committed = store_ready(&mut raw);
     let refused = SafeStorage::apply_conf_change(&mut raw, &committed[1]);
-    assert!(matches!(refused, Err(Error::UnusableConfState { index: 2, .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::UnusableConfState { index: 2, .. }));
     assert!(!raw.raft.promotable());
 }
 
@@ -287,12 +288,12 @@ fn data_to_install(storage: &GroupStorage) -> Option<(u64, ConfState, Vec<u8>)> 
 fn a_database_installs_only_a_whole_snapshot() {
     let storage = streaming_database();
     let mut raw = start(&storage, 2).unwrap();
-    assert!(matches!(receive(&storage, 5, b"sta"), Err(Error::SnapshotLength { sent: 5, received: 3, .. })));
+    assert_matches!(receive(&storage, 5, b"sta"), Err(Error::SnapshotLength { sent: 5, received: 3, .. }));
     raw.step(streamed_at(5)).unwrap();
     let ready = raw.ready();
     let announce =
         || commit(&storage, |batch| batch.announce_snapshot(GROUP, ready.snapshot().get_metadata()));
-    assert!(matches!(announce(), Err(Error::SnapshotNotReceived { .. })));
+    assert_matches!(announce(), Err(Error::SnapshotNotReceived { .. }));
 
     let received = receive(&storage, 5, b"state").unwrap();
     announce().unwrap();
@@ -307,7 +308,7 @@ fn a_database_under_a_ready_loop_installs_only_a_whole_snapshot() {
     let storage = streaming_database();
     let (mut raw, mut ready_loop) =
         ReadyLoop::start_durable(&Config::new(2), storage.clone(), &logger(), &Default::default()).unwrap();
-    assert!(matches!(ready_loop.step(&mut raw, streamed_at(5)), Err(Refusal::SnapshotWithoutData { .. })));
+    assert_matches!(ready_loop.step(&mut raw, streamed_at(5)), Err(Refusal::SnapshotWithoutData { .. }));
 
     ready_loop.step_snapshot(&mut raw, streamed_at(5), receive(&storage, 5, b"state").unwrap()).unwrap();
     let mut installed = Vec::new();

@@ -16,7 +16,7 @@
 //! # let copy = tempfile::tempdir()?;
 //! let wal = Wal::open(log.path())?;
 //! let store = Arc::new(Directory::open(archive.path())?);
-//! let archiver = Archiver::new(&wal, store.clone()).every(Duration::from_secs(60));
+//! let archiver = Archiver::new(&wal, store.clone()).every(Duration::from_mins(1));
 //!
 //! wal.append(b"something to remember")?;
 //! archiver.stop()?; // runs once more

@@ -1,6 +1,7 @@
 //! End-to-end tests: groups are restored exactly, although the store fails and the archiver
 //! restarts.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -143,7 +144,7 @@ fn every_second_is_restored_despite_failures_and_restarts() {
     }
     let dir = tempfile::tempdir().unwrap();
     let early = restore(&*store, dir.path(), Moment::At(at(START - 100)));
-    assert!(matches!(early, Err(Error::NoMoment)), "{early:?}");
+    assert_matches!(early, Err(Error::NoMoment));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "something was left");
 }
 
@@ -247,7 +248,7 @@ fn a_directory_keeps_an_archive_until_it_expires() {
         wal.release(lsns[50]).unwrap();
     }
     let all = store.list("segments/").unwrap().len();
-    assert_eq!(archiver.forget_older_than(Duration::from_secs(3 * 86_400)).unwrap(), 5);
+    assert_eq!(archiver.forget_older_than(Duration::from_hours(3 * 24)).unwrap(), 5);
     assert!(store.list("segments/").unwrap().len() < all * 3 / 4);
     assert_eq!(moments(&*store).unwrap().len(), 5);
     // Where it was saved, and in between.
@@ -260,7 +261,7 @@ fn a_directory_keeps_an_archive_until_it_expires() {
 
     let other = tempfile::tempdir().unwrap();
     let refused = Archiver::new(&Wal::open(other.path()).unwrap(), store.clone()).save().unwrap_err();
-    assert!(matches!(refused, Error::OtherLog { .. }), "{refused}");
+    assert_matches!(refused, Error::OtherLog { .. });
     // A changed byte is found, and names its object.
     let part = store.list("segments/").unwrap().into_iter().max().unwrap();
     let mut bytes = store.get(&part).unwrap();
@@ -268,7 +269,7 @@ fn a_directory_keeps_an_archive_until_it_expires() {
     std::fs::write(archive.path().join(&part), bytes).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let damaged = restore(&*store, dir.path(), Moment::Latest).unwrap_err();
-    assert!(matches!(&damaged, Error::Damaged { .. }), "{damaged}");
+    assert_matches!(&damaged, Error::Damaged { .. });
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "something was left");
 }
 
@@ -280,10 +281,10 @@ fn a_bucket_is_a_store() {
     let dir = tempfile::tempdir().unwrap();
     for log in ["logs/a", "logs/ab"] {
         let wal = Wal::open(dir.path().join(log)).unwrap();
-        let archiver = Archiver::new(&wal, Arc::new(of(log))).every(Duration::from_secs(3600));
+        let archiver = Archiver::new(&wal, Arc::new(of(log))).every(Duration::from_hours(1));
         wal.append(log).unwrap();
         archiver.stop().unwrap();
-        assert!(matches!(of(log).get("nothing"), Err(e) if e.kind() == io::ErrorKind::NotFound));
+        assert_matches!(of(log).get("nothing"), Err(e) if e.kind() == io::ErrorKind::NotFound);
     }
     restore(&of("logs/a"), dir.path().join("copy"), Moment::Latest).unwrap();
     let copy = Wal::open(dir.path().join("copy")).unwrap();
@@ -309,7 +310,7 @@ fn a_bucket_needs_no_second_thread() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let saved = runtime.block_on(async {
         let store = seawall_archive::Bucket::open(bucket, "log");
-        Archiver::new(&wal, Arc::new(store)).every(Duration::from_secs(3600)).stop()
+        Archiver::new(&wal, Arc::new(store)).every(Duration::from_hours(1)).stop()
     });
     assert_eq!(saved.unwrap().end, wal.durable_lsn());
 }

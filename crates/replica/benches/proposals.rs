@@ -25,7 +25,7 @@ static ALLOCATOR: counting_allocator::Counting = counting_allocator::Counting;
 const DATA: usize = 256;
 const TICK: Duration = Duration::from_millis(100);
 /// A timeout that no proposal reaches.
-const LONG: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_mins(1);
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 

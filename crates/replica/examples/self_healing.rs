@@ -115,7 +115,7 @@ async fn main() -> Fallible<()> {
         println!("member {id}: flipped a byte of order {id} on its disk");
     }
     for ((_, replica), id) in members.iter().zip(1..) {
-        timeout(Duration::from_secs(60), wait_for_repair(id, replica, &dir_of(id))).await??;
+        timeout(Duration::from_mins(1), wait_for_repair(id, replica, &dir_of(id))).await??;
     }
 
     println!("restarting all members, which rebuild their state from their logs");

@@ -53,7 +53,7 @@ async fn at_rest(allocated: fn() -> usize) -> usize {
 }
 
 fn options() -> HostOptions {
-    HostOptions::new().timeout(Duration::from_secs(60))
+    HostOptions::new().timeout(Duration::from_mins(1))
 }
 
 /// Founds the groups from 1 on, many at a time, because each founding takes a few ticks.

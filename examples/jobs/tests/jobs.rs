@@ -41,7 +41,7 @@ fn ask(id: u16, request: &str, body: &str) -> String {
     loop {
         match once(id, request, body) {
             Some(answer) => return answer,
-            None if begun.elapsed() > Duration::from_secs(60) => panic!("{request}: no answer"),
+            None if begun.elapsed() > Duration::from_mins(1) => panic!("{request}: no answer"),
             None => std::thread::sleep(Duration::from_millis(100)),
         }
     }
@@ -52,7 +52,7 @@ fn ask(id: u16, request: &str, body: &str) -> String {
 fn change(id: u16, request: &str, body: &str, shows: &str) {
     let begun = Instant::now();
     while !ask(id, "GET /jobs", "").contains(shows) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{request}: no effect");
+        assert!(begun.elapsed() < Duration::from_mins(1), "{request}: no effect");
         let answer = once(id, request, body);
         assert!(answer.as_ref().is_none_or(|job| job.contains(shows)), "{answer:?}");
     }
@@ -64,7 +64,7 @@ fn port_lock() -> TcpListener {
     loop {
         match TcpListener::bind(("127.0.0.1", 7400)) {
             Ok(port_lock) => return port_lock,
-            Err(e) => assert!(begun.elapsed() < Duration::from_secs(600), "port 7400: {e}"),
+            Err(e) => assert!(begun.elapsed() < Duration::from_mins(10), "port 7400: {e}"),
         }
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -86,7 +86,7 @@ fn jobs_survive_the_loss_of_the_leader() {
         if let Some(leader) = status["leader"].as_u64() {
             break leader as u16;
         }
-        assert!(begun.elapsed() < Duration::from_secs(60), "nobody leads: {status}");
+        assert!(begun.elapsed() < Duration::from_mins(1), "nobody leads: {status}");
         std::thread::sleep(Duration::from_millis(100));
     };
     members.retain(|(id, _)| *id != leader);
@@ -102,7 +102,7 @@ fn jobs_survive_the_loss_of_the_leader() {
     while let refusal = ask(alive, "PUT /members/4", "")
         && !refusal.is_empty()
     {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{refusal}");
+        assert!(begun.elapsed() < Duration::from_mins(1), "{refusal}");
         std::thread::sleep(Duration::from_millis(100));
     }
     assert!(ask(4, "GET /jobs", "").contains(r#""done":true"#));

@@ -23,7 +23,7 @@ const LEAVING: u64 = 1;
 const ORDER_WITHIN: Duration = Duration::from_secs(20);
 /// The timeout for reaching [`Plan::min_operations`] and for compaction. It is generous because a
 /// slow disk may acknowledge only twenty puts per second.
-const LOAD_WITHIN: Duration = Duration::from_secs(120);
+const LOAD_WITHIN: Duration = Duration::from_mins(2);
 
 /// The settings in which the crash tests of the examples differ.
 pub struct Plan {

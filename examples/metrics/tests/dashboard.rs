@@ -34,7 +34,7 @@ fn expressions(dashboard: &Value) -> Vec<String> {
 fn the_dashboard_and_the_alerts_use_names_that_are_exported() {
     let exporter = export::install().unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600));
+    let options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_hours(1));
     let log = GroupOptions::new().wal(options).open(dir.path()).unwrap();
     log.create_group(7, None).unwrap().append(&["one"]).unwrap().1.wait().unwrap();
     export::update(&log, &mut LargestGroups::new(100), &exporter).unwrap();

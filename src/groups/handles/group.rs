@@ -435,6 +435,8 @@ impl GroupContents {
 #[allow(clippy::cast_possible_truncation)]
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::Options;
     use crate::groups::index::Written;
@@ -510,7 +512,7 @@ mod tests {
         let earlier = log.create_group(7, None).unwrap();
         log.remove_group(7).unwrap();
         let later = log.create_group(7, None).unwrap();
-        assert!(matches!(earlier.append(&["lost"]), Err(Error::NoSuchGroup { group: 7 })));
+        assert_matches!(earlier.append(&["lost"]), Err(Error::NoSuchGroup { group: 7 }));
         assert_eq!(later.append(&["kept"]).unwrap().0, 0..1);
     }
 

@@ -18,7 +18,7 @@ use crate::{Error as LogError, Lsn, Wal};
 
 /// A timestamp is in the future if it is more than this far ahead of the clock. Entries that are
 /// appended during a lookup are a little ahead of the clock reading that the lookup uses.
-const SLACK: Duration = Duration::from_secs(60);
+const SLACK: Duration = Duration::from_mins(1);
 
 impl Group {
     /// The first durable entry that was appended at or after `time`. Times have a resolution of one

@@ -13,7 +13,7 @@ use crate::io::Opener;
 
 /// The longest delay of the first pass, which keeps the scrubber from competing with the
 /// application's startup I/O.
-const FIRST_PASS_AFTER: Duration = Duration::from_secs(60);
+const FIRST_PASS_AFTER: Duration = Duration::from_mins(1);
 
 /// The longest interval between scrub passes. The cap keeps `Instant` arithmetic from overflowing.
 const MAX_INTERVAL: Duration = Duration::from_secs(1 << 30);

@@ -466,6 +466,8 @@ pub(in crate::groups) fn apply(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::groups::index::location::RecordLocation;
     use crate::groups::index::terms::TermRun;
@@ -597,13 +599,13 @@ mod tests {
         let cut = good.head.slice(..good.head.len() - 3);
         parts[broken].summary.head = cut.clone();
         let failure = merge(&parts).unwrap_err();
-        assert!(matches!(failure, MergeError::Unreadable { part, .. } if part == broken), "{failure:?}");
+        assert_matches!(failure, MergeError::Unreadable { part, .. } if part == broken);
         parts[broken].from_footer = true;
         assert_eq!(shapes(merge_with_fallback(&mut parts, merge, Part::of_records).unwrap()), whole);
         assert!(!parts[broken].from_footer);
         parts[broken] =
             Part { segment: from, summary: Summary { head: cut, body: good.body }, from_footer: false };
         let refused = merge_with_fallback(&mut parts, merge, Part::of_records).unwrap_err();
-        assert!(matches!(refused, Error::Log(crate::Error::Internal { .. })), "{refused}");
+        assert_matches!(refused, Error::Log(crate::Error::Internal { .. }));
     }
 }

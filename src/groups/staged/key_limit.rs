@@ -62,6 +62,7 @@ fn size_after<'a>(keys: &KeyTable, changes: impl Iterator<Item = Change<'a>>) ->
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
 
     use super::*;
@@ -110,7 +111,7 @@ mod tests {
             let log = open(&disk);
             put_half(&log, KeyScope::Log, 0, |_| Ok(())).unwrap();
             let refused = put_half(&log, KeyScope::Log, 0, |batch| batch.put(KeyScope::Log, b"", b""));
-            assert!(matches!(refused, Err(Error::KeyLimit { size, .. }) if size == LIMIT + 96));
+            assert_matches!(refused, Err(Error::KeyLimit { size, .. }) if size == LIMIT + 96);
             assert_eq!(log.tombstone(count - 1).unwrap().term, 300);
         }
     }
@@ -125,7 +126,7 @@ mod tests {
         drop(log);
         let log = open(&disk);
         let refused = put_half(&log, KeyScope::Log, 0, |batch| batch.put(1, b"", b"")).unwrap_err();
-        assert!(matches!(refused, Error::KeyLimit { limit: KeyLimit::Total, size } if size == LIMIT + 96));
+        assert_matches!(refused, Error::KeyLimit { limit: KeyLimit::Total, size } if size == LIMIT + 96);
         assert_eq!(log.get(1, b"").unwrap(), None);
         put_half(&log, KeyScope::Group(1), 0, |_| Ok(())).unwrap();
         put_half(&log, KeyScope::Group(1), 1, |batch| batch.delete(1, &[0])).unwrap();

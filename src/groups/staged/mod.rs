@@ -569,6 +569,7 @@ fn no_such_number() -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
 
     use crate::Options;
@@ -604,7 +605,7 @@ mod tests {
         let mut unsubmitted = log.batch();
         (20..30).for_each(|group| unsubmitted.create_group(group, None, State::new()).unwrap());
         drop(unsubmitted);
-        assert!(matches!(log.batch().end_index(20), Err(Error::NoSuchGroup { group: 20 })));
+        assert_matches!(log.batch().end_index(20), Err(Error::NoSuchGroup { group: 20 }));
     }
 
     /// A group keeps the files of its segments from being recycled.

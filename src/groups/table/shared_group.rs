@@ -602,6 +602,8 @@ impl GroupContents {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::groups::index::terms::TermRun;
 
@@ -631,12 +633,12 @@ mod tests {
         with_entries(0, 0..3).verify_complete(1).unwrap();
 
         let gap = with_entries(5, 7..9).verify_complete(1).unwrap_err();
-        assert!(matches!(gap, Error::Incomplete { group: 1, index: 5, what: Missing::Entries }), "{gap}");
+        assert_matches!(gap, Error::Incomplete { group: 1, index: 5, what: Missing::Entries });
 
         let mut headless = with_entries(5, 5..9);
         headless.record = None;
         let headless = headless.verify_complete(1).unwrap_err();
-        assert!(matches!(headless, Error::Incomplete { what: Missing::State, .. }), "{headless}");
+        assert_matches!(headless, Error::Incomplete { what: Missing::State, .. });
     }
 
     #[test]
@@ -694,10 +696,10 @@ mod tests {
     fn relocated_entries_close_the_gap_that_released_segments_left() {
         let mut group = with_entries(5, 9..12);
         let gap = group.verify_complete(1).unwrap_err();
-        assert!(matches!(gap, Error::Incomplete { index: 5, what: Missing::Entries, .. }), "{gap}");
+        assert_matches!(gap, Error::Incomplete { index: 5, what: Missing::Entries, .. });
         group.replay_relocated(&range(5, 2, &[(5, 1)]), &array()).unwrap();
         let gap = group.verify_complete(1).unwrap_err();
-        assert!(matches!(gap, Error::Incomplete { index: 7, what: Missing::Entries, .. }), "{gap}");
+        assert_matches!(gap, Error::Incomplete { index: 7, what: Missing::Entries, .. });
         group.replay_relocated(&range(7, 4, &[(7, 1)]), &array()).unwrap();
         group.verify_complete(1).unwrap();
         assert_eq!((group.last().unwrap().index, group.positions.lsn(11)), (11, Some(Lsn::new(110))));

@@ -54,7 +54,7 @@ const MAX_EXTENSION: u32 = 64;
 const MAX_EXTENDED_TIMEOUT: Duration = Duration::from_millis(6400);
 
 /// How long a disk keeps its extended timeouts after one of its calls exceeded the normal timeout.
-const EXTENSION_LIFETIME: Duration = Duration::from_secs(60);
+const EXTENSION_LIFETIME: Duration = Duration::from_mins(1);
 
 thread_local! {
     static IS_URGENT: Cell<bool> = const { Cell::new(false) };

@@ -19,7 +19,7 @@ use crate::util::sync::{Condvar, Mutex, has_passed, thread_local};
 
 /// Longer timeouts mean "no timeout". The cap keeps `Duration` and `Instant` arithmetic from
 /// overflowing.
-pub(in crate::io) const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+pub(in crate::io) const MAX_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// The target of a watched call: a disk on which calls can be abandoned.
 pub(in crate::io) trait Abandon: Send + Sync {

@@ -199,6 +199,7 @@ impl DeferredMemberIds {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
 
     use super::*;
@@ -216,7 +217,7 @@ mod tests {
             log.commit(batch)
         };
         let refused = (0..).find_map(|key| put(key).err()).unwrap();
-        assert!(matches!(refused, Error::KeyLimit { .. }), "{refused}");
+        assert_matches!(refused, Error::KeyLimit { .. });
         storage.bind_member(3, false).unwrap();
         storage.bind_member(2, false).unwrap_err();
     }

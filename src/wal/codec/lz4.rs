@@ -125,6 +125,8 @@ fn take_length(in_token: u8, block: &mut &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use proptest::prelude::*;
 
@@ -137,9 +139,9 @@ mod tests {
     fn an_implausible_length_is_rejected_before_allocating() {
         let mut stored = vec![0xff; 100];
         LE::write_u32(&mut stored[..4], 1 << 30);
-        assert!(matches!(decoded(&stored, 1 << 20), Err(DecodeError::TooLong { len, .. }) if len == 1 << 30));
-        assert!(matches!(decoded(&stored, usize::MAX), Err(DecodeError::Invalid(_))));
-        assert!(matches!(decoded(&stored[..3], 10), Err(DecodeError::Invalid(_))));
+        assert_matches!(decoded(&stored, 1 << 20), Err(DecodeError::TooLong { len, .. }) if len == 1 << 30);
+        assert_matches!(decoded(&stored, usize::MAX), Err(DecodeError::Invalid(_)));
+        assert_matches!(decoded(&stored[..3], 10), Err(DecodeError::Invalid(_)));
     }
 
     #[test]
@@ -151,7 +153,7 @@ mod tests {
         assert!(wrong as usize > MAX_TRUSTED);
         LE::write_u32(&mut stored[..4], wrong);
         let mut out = Vec::new();
-        assert!(matches!(Lz4.decode(&stored, usize::MAX, &mut out), Err(DecodeError::Invalid(_))));
+        assert_matches!(Lz4.decode(&stored, usize::MAX, &mut out), Err(DecodeError::Invalid(_)));
         assert_eq!(out.capacity(), 0);
     }
 

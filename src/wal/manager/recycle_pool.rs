@@ -19,7 +19,7 @@ const FREE_SPACE_DIVISOR: u64 = 4;
 pub(super) const SMALL_SPARES: u64 = 2 << 20;
 
 /// A pool that has not changed for this long frees its files.
-const IDLE_TIMEOUT: Duration = if cfg!(test) { Duration::from_secs(2) } else { Duration::from_secs(60) };
+const IDLE_TIMEOUT: Duration = if cfg!(test) { Duration::from_secs(2) } else { Duration::from_mins(1) };
 
 /// A segment that is no longer part of the log.
 #[derive(Clone, Copy, Debug)]
@@ -292,7 +292,7 @@ mod tests {
             let names = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().file_name());
             names.filter(|name| name.to_string_lossy().ends_with(".seg")).count()
         };
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + Duration::from_mins(1);
         // The newest segment, the prepared one, and two recycled files.
         while files() > 4 {
             assert!(Instant::now() < deadline, "{} files, {:?}", files(), wal.stats());

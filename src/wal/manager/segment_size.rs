@@ -20,7 +20,7 @@ const MIN_LIFETIME: Duration = Duration::from_secs(4);
 /// With this many blocks per segment, each with its own sync, the cost of a rotation is negligible.
 const MANY_BLOCKS: u64 = 512;
 /// A segment that lasts longer than this is larger than necessary.
-const MAX_LIFETIME: Duration = Duration::from_secs(60);
+const MAX_LIFETIME: Duration = Duration::from_mins(1);
 
 /// In a log shorter than this many initial segments, segments stop growing once they hold a quarter
 /// of [`MANY_BLOCKS`] blocks. Disk usage matters more in a short log, because the directory holds

@@ -257,6 +257,8 @@ impl fmt::Display for Condition<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// Everything that can be wrong at once, removed one by one, most severe first.
@@ -282,10 +284,10 @@ mod tests {
             unreadable: vec![StreamRange { stream: 4, first: 8, last: 9 }],
             slow: Duration::from_secs(2),
         };
-        assert!(matches!(health.condition(), Condition::Poisoned(_)));
+        assert_matches!(health.condition(), Condition::Poisoned(_));
         assert!(health.is_stuck(Duration::from_secs(9)), "poisoned is stuck");
         health.poisoned = None;
-        assert!(matches!(health.condition(), Condition::Busy(call) if call.op == "fdatasync"));
+        assert_matches!(health.condition(), Condition::Busy(call) if call.op == "fdatasync");
         assert_eq!(health.condition().to_string(), "busy: fdatasync segment for 2s");
         assert!(health.is_stuck(Duration::from_secs(2)) && !health.is_stuck(Duration::from_secs(3)));
         health.slow = Duration::from_secs(3);
@@ -293,7 +295,7 @@ mod tests {
         health.full = None;
         assert_eq!(health.condition().to_string(), "on its standby standby");
         health.on_standby = None;
-        assert!(matches!(health.condition(), Condition::StandbyFailed(_)));
+        assert_matches!(health.condition(), Condition::StandbyFailed(_));
         health.standby_failed = None;
         assert_eq!(health.condition().to_string(), "unreadable entries: group 4 [8..=9]");
         health.unreadable.clear();

@@ -1,5 +1,6 @@
 //! Single cases of `ReadyLoop` and of checkpoints.
 
+use std::assert_matches;
 use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -143,7 +144,7 @@ fn voter_with_old_entries() -> (Member, impl Sized) {
     (0..20).for_each(|_| voter.commit(&[1; 16 << 10]));
     let begun = Instant::now();
     while log.wal().segments()[0].footer_bytes == 0 || log.wal().segments()[1].footer_bytes == 0 {
-        assert!(begun.elapsed() < Duration::from_secs(60));
+        assert!(begun.elapsed() < Duration::from_mins(1));
         std::thread::sleep(Duration::from_millis(1));
     }
     (voter, hold)
@@ -162,7 +163,7 @@ fn a_loop_without_a_waker_takes_the_background_reads_of_an_inherited_handle() {
     // Without ticks, raft repeats no read by itself.
     let begun = Instant::now();
     while learner.state.len() < 20 {
-        assert!(begun.elapsed() < Duration::from_secs(60));
+        assert!(begun.elapsed() < Duration::from_mins(1));
         voter.send_to(&mut learner);
         learner.run();
         learner.send_to(&mut voter);
@@ -235,7 +236,7 @@ fn a_loop_of_ones_own_reads_old_entries_in_the_background() {
     }
     let begun = Instant::now();
     while log.wal().segments()[..2].iter().any(|segment| segment.footer_bytes == 0) {
-        assert!(begun.elapsed() < Duration::from_secs(60));
+        assert!(begun.elapsed() < Duration::from_mins(1));
         std::thread::sleep(Duration::from_millis(1));
     }
     let wakes = Arc::new(Wakes::default());
@@ -471,7 +472,7 @@ fn a_large_snapshot_is_saved_and_sent_as_a_stream() {
     leader.add_learner(2);
     let index = leader.ready_loop.applied();
     let unsaved = leader.ready_loop.checkpoint_durable(&leader.raw, index, 0).unwrap_err();
-    assert!(matches!(unsaved, Error::CompactBeyondSnapshot { .. }), "{unsaved}");
+    assert_matches!(unsaved, Error::CompactBeyondSnapshot { .. });
     let mut sink = leader.ready_loop.snapshot_sink(index).unwrap().unwrap();
     std::thread::spawn(move || sink.write_all(b"large").map(|()| sink.finish().unwrap()))
         .join()
@@ -514,7 +515,7 @@ fn a_streamed_snapshot_is_not_installed_without_its_data() {
     member.raw.step(message).unwrap();
 
     let error = member.try_run().unwrap_err();
-    assert!(matches!(error, Error::SnapshotNotReceived { group: GROUP, index: 5 }), "{error}");
+    assert_matches!(error, Error::SnapshotNotReceived { group: GROUP, index: 5 });
     assert_eq!(member.state, b"kept");
     assert!(member.outbox.is_empty());
     assert!(member.storage().snapshot_data().unwrap().is_none());
@@ -640,13 +641,13 @@ fn a_start_that_would_be_unsafe_is_refused() {
             Err(Error::CannotStart { problem, .. }) => Some(problem),
             started => started.map(|_| None).unwrap(),
         };
-    assert!(matches!(problem(0, &storage), Some(StartProblem::InvalidConfig { .. })));
+    assert_matches!(problem(0, &storage), Some(StartProblem::InvalidConfig { .. }));
     assert_eq!(problem(2, &storage), Some(StartProblem::OtherNode { configured: 2, owner: 1 }));
     let mut running = Member::start(&Config::new(1), storage.clone());
     assert_eq!(problem(1, &storage), Some(StartProblem::AlreadyDriven));
 
     let mut other = Member::start(&Config::new(1), log.create_group(8, conf(&[1])).unwrap());
-    assert!(matches!(running.ready_loop.next(&mut other.raw), Err(Error::OtherRawNode { group: GROUP })));
+    assert_matches!(running.ready_loop.next(&mut other.raw), Err(Error::OtherRawNode { group: GROUP }));
     drop(running);
     assert_eq!(problem(1, &storage), None);
 
@@ -665,7 +666,7 @@ fn clones_of_a_safe_storage_share_its_error() {
     let mut raw = RawNode::new(&Config::new(1), storage.clone(), &logger()).unwrap();
     log.remove_group(GROUP).unwrap();
     drop(raw.campaign());
-    assert!(matches!(storage.error(), Some(Error::NoSuchGroup { group: GROUP })));
+    assert_matches!(storage.error(), Some(Error::NoSuchGroup { group: GROUP }));
 }
 
 /// A group with 30 entries, of which the log knows only 10 to be committed and none to be applied.
@@ -695,7 +696,7 @@ fn a_checkpoint_can_be_repeated() {
     assert_eq!(&storage.snapshot_data().unwrap().unwrap().data[..], b"first");
 
     let beyond = storage.checkpoint(31, &members, b"", 0).unwrap_err();
-    assert!(matches!(beyond, Error::AppliedBeyondCommit { index: 31, .. }), "{beyond}");
+    assert_matches!(beyond, Error::AppliedBeyondCommit { index: 31, .. });
     storage.checkpoint(30, &members, b"last", 0).unwrap();
     assert_eq!(disk.files().iter().filter(|name| name.starts_with("snapshots/")).count(), 1);
 }

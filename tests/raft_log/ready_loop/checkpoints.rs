@@ -1,5 +1,6 @@
 //! Checkpoints that fail, and what a checkpoint keeps.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::eraftpb::ConfState;
@@ -109,7 +110,7 @@ fn the_storage_of_a_loop_refuses_a_checkpoint_at_an_uncommitted_entry() {
     let member = after_a_split();
     let storage = member.storage();
     let refused = storage.checkpoint(6, &conf(&[1, 2]), b"state", 0);
-    assert!(matches!(refused, Err(Error::AppliedBeyondCommit { index: 6, .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::AppliedBeyondCommit { index: 6, .. }));
     assert_eq!(storage.hard_state().commit, 5);
     storage.checkpoint(5, &conf(&[1, 2]), b"state", 0).unwrap();
 }

@@ -1,5 +1,6 @@
 //! A member that has lost data never votes once a message shows that, and catches up by itself.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::eraftpb::{ConfChangeType, Message, MessageType};
@@ -137,10 +138,10 @@ fn after_a_wipe(disk: &SimDisk) -> [Member; 3] {
 fn a_member_that_was_emptied_catches_up_and_votes_again() {
     let mut members = after_a_wipe(&SimDisk::new());
     let proof = next_heartbeat(&mut members[0]);
-    assert!(matches!(members[1].step(proof), Err(Refusal::MayHaveLostData { group: GROUP, from: 1 })));
+    assert_matches!(members[1].step(proof), Err(Refusal::MayHaveLostData { group: GROUP, from: 1 }));
     members[1].run();
     assert!(is_marked(&members[1]));
-    assert!(matches!(members[1].campaign(), Err(Refusal::MayHaveLostData { .. })));
+    assert_matches!(members[1].campaign(), Err(Refusal::MayHaveLostData { .. }));
     assert_catches_up(&mut members);
 }
 

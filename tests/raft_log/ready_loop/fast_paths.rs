@@ -1,6 +1,7 @@
 //! The loop answers raft from memory, and skips its housekeeping while nothing changes. Neither may
 //! hide a change.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -150,7 +151,7 @@ fn a_removal_is_noticed_although_the_answer_is_in_memory() {
         applied_after(&mut member, append_after(0, &[entry(1, 1)], 0));
         member.storage().log().remove_group(GROUP).unwrap();
         ask(member.raw.store());
-        assert!(matches!(member.raw.store().error(), Some(Error::NoSuchGroup { group: GROUP })));
+        assert_matches!(member.raw.store().error(), Some(Error::NoSuchGroup { group: GROUP }));
     }
 }
 
@@ -163,7 +164,7 @@ fn an_idle_loop_notices_that_its_group_was_replaced() {
     log.remove_group(GROUP).unwrap();
     log.create_group(GROUP, conf(&[1, 2, 3])).unwrap();
     assert!(!member.ready_loop.is_idle(&member.raw));
-    assert!(matches!(member.try_run(), Err(Error::NoSuchGroup { group: GROUP })));
+    assert_matches!(member.try_run(), Err(Error::NoSuchGroup { group: GROUP }));
 }
 
 #[test]
@@ -175,7 +176,7 @@ fn an_idle_loop_notices_that_another_write_has_poisoned_the_log() {
     disk.plan(FaultPlan::power_off_at(disk.calls()));
     while raw_records::append(log.wal(), b"record").is_ok() {}
     assert!(log.wal().poisoned().is_some());
-    assert!(matches!(member.ready_loop.try_next(&mut member.raw), Err(Error::Log(_))));
+    assert_matches!(member.ready_loop.try_next(&mut member.raw), Err(Error::Log(_)));
 }
 
 #[test]
@@ -185,7 +186,7 @@ fn an_idle_loop_notices_a_shorter_checkpoint_interval() {
     member.commit(&[1; 1000]);
     assert!(member.take_work().is_empty());
     member.ready_loop.checkpoint_every(1000);
-    assert!(matches!(member.take_work()[..], [Work::Checkpoint(2)]));
+    assert_matches!(member.take_work()[..], [Work::Checkpoint(2)]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Through a loop's own calls, no message, call or `Config` makes raft panic.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -53,7 +54,7 @@ fn a_group_may_begin_behind_a_snapshot_of_term_0() {
     // Raft takes 0 for the term of any entry that it lacks.
     let mut beyond = append_after(9, &[entry(10, 1)], 0);
     beyond.log_term = 0;
-    assert!(matches!(follower.step(beyond), Err(Refusal::InvalidMessage { .. })));
+    assert_matches!(follower.step(beyond), Err(Refusal::InvalidMessage { .. }));
     leader.campaign().unwrap();
     settle(&mut [&mut leader, &mut follower]);
     assert_eq!(follower.ready_loop.applied(), 6);
@@ -79,7 +80,7 @@ fn a_read_may_have_a_context_that_looks_like_a_label() {
 fn a_member_that_is_no_voter_does_not_campaign() {
     for members in [ConfState::default(), ConfState::from((vec![1], vec![2]))] {
         let mut member = Member::new(2, &members);
-        assert!(matches!(member.campaign(), Err(Refusal::NotNow { .. })));
+        assert_matches!(member.campaign(), Err(Refusal::NotNow { .. }));
         member.run();
         assert_eq!(member.raw.raft.term, 0);
     }
@@ -89,8 +90,8 @@ fn a_member_that_is_no_voter_does_not_campaign() {
 fn the_only_voter_does_not_campaign_with_unwritten_entries() {
     let mut member = Member::new(2, &conf(&[2]));
     member.step(append_after(0, &[entry(1, 1)], 0)).unwrap();
-    assert!(matches!(member.campaign(), Err(Refusal::NotNow { .. })));
-    assert!(matches!(member.step(from_leader(MessageType::MsgTimeoutNow)), Err(Refusal::NotNow { .. })));
+    assert_matches!(member.campaign(), Err(Refusal::NotNow { .. }));
+    assert_matches!(member.step(from_leader(MessageType::MsgTimeoutNow)), Err(Refusal::NotNow { .. }));
     member.run();
     member.campaign().unwrap();
     assert_eq!(member.raw.raft.state, StateRole::Leader);
@@ -114,7 +115,7 @@ fn priorities_do_not_disturb_the_first_election() {
 #[test]
 fn a_leader_sends_the_proposals_of_one_ready_together() {
     let [mut leader, mut follower] = [1, 2].map(|id| Member::new(id, &conf(&[1, 2])));
-    assert!(matches!(leader.propose(b"", b"x"), Err(Refusal::ProposalDropped { group: GROUP })));
+    assert_matches!(leader.propose(b"", b"x"), Err(Refusal::ProposalDropped { group: GROUP }));
     leader.campaign().unwrap();
     settle(&mut [&mut leader, &mut follower]);
     (0..10).for_each(|_| leader.propose(b"", b"x").unwrap());
@@ -131,8 +132,8 @@ fn unknown_types_are_refused() {
     of_message.msg_type = 99;
     let mut of_entry = append_after(0, &[entry(1, 1)], 0);
     of_entry.entries[0].entry_type = 99;
-    assert!(matches!(member.step(of_message), Err(Refusal::UnknownType { kind: 99, .. })));
-    assert!(matches!(member.step(of_entry), Err(Refusal::InvalidMessage { .. })));
+    assert_matches!(member.step(of_message), Err(Refusal::UnknownType { kind: 99, .. }));
+    assert_matches!(member.step(of_entry), Err(Refusal::InvalidMessage { .. }));
 }
 
 /// The fields of a `Config`, which has no `Debug`. Raft rejects some of the combinations.

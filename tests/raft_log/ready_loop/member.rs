@@ -202,7 +202,7 @@ impl Wakes {
     pub fn wait(&self) {
         let begun = Instant::now();
         while self.0.swap(0, Ordering::SeqCst) == 0 {
-            assert!(begun.elapsed() < Duration::from_secs(60), "the waker is not woken");
+            assert!(begun.elapsed() < Duration::from_mins(1), "the waker is not woken");
             std::thread::sleep(Duration::from_millis(1));
         }
     }

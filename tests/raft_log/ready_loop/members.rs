@@ -1,5 +1,6 @@
 //! The outcomes of configuration changes.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::eraftpb::ConfChangeType::{self, AddLearnerNode, RemoveNode};
@@ -129,7 +130,7 @@ fn a_change_that_raft_would_drop_is_refused() {
     let [mut leader, mut follower] = [1, 2].map(|id| Member::new(id, &conf(&[1, 2])));
     leader.campaign().unwrap();
     settle(&mut [&mut leader, &mut follower]);
-    assert!(matches!(propose_checked(&mut follower, &[(AddLearnerNode, 3)]), Err(Refusal::NotNow { .. })));
+    assert_matches!(propose_checked(&mut follower, &[(AddLearnerNode, 3)]), Err(Refusal::NotNow { .. }));
     for invalid in
         [&[][..], &[(AddLearnerNode, 0)], &[(RemoveNode, 1)], &[(AddLearnerNode, 1)], &[(RemoveNode, 9)]]
     {
@@ -139,7 +140,7 @@ fn a_change_that_raft_would_drop_is_refused() {
         );
     }
     propose_checked(&mut leader, &[(AddLearnerNode, 3)]).unwrap();
-    assert!(matches!(propose_checked(&mut leader, &[(AddLearnerNode, 4)]), Err(Refusal::NotNow { .. })));
+    assert_matches!(propose_checked(&mut leader, &[(AddLearnerNode, 4)]), Err(Refusal::NotNow { .. }));
     settle(&mut [&mut leader, &mut follower]);
     assert_eq!((follower.ready_loop.applied(), follower.storage().conf_state().learners), (2, vec![3]));
 }
@@ -156,7 +157,7 @@ fn a_change_that_was_dropped_at_the_limit_of_uncommitted_entries_blocks_no_later
             leader.raw.propose_conf_change(vec![], change(2, AddLearnerNode)).unwrap_err();
         } else {
             let refusal = propose_checked(&mut leader, &[(AddLearnerNode, 2)]).unwrap_err();
-            assert!(matches!(refusal, Refusal::ProposalDropped { .. }), "{refusal}");
+            assert_matches!(refusal, Refusal::ProposalDropped { .. });
         }
         leader.run();
         propose_checked(&mut leader, &[(AddLearnerNode, 2)]).unwrap();

@@ -1,5 +1,6 @@
 //! Late messages and mistakes that must not cause a wrong answer or lose an entry.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::StateRole;
@@ -36,7 +37,7 @@ fn the_only_voter_of_a_joint_configuration_answers_a_read() {
     let mut member = Member::new(1, &members);
     member.lead();
     member.raw.read_index(b"read".to_vec());
-    assert!(matches!(&member.take_work()[..], [Work::Reads(reads)] if reads[0].request_ctx == b"read"));
+    assert_matches!(&member.take_work()[..], [Work::Reads(reads)] if reads[0].request_ctx == b"read");
 }
 
 #[test]
@@ -44,9 +45,9 @@ fn a_replayed_split_keeps_an_acknowledged_entry() {
     let log = after_a_split().storage().log();
     let mut batch = log.batch();
     let created = batch.create_group(GROUP, &ConfState::default());
-    assert!(matches!(created, Err(Error::GroupExists { .. })), "{created:?}");
+    assert_matches!(created, Err(Error::GroupExists { .. }));
     let installed = batch.install_snapshot(GROUP, &snapshot(5, 1, &[1, 2]));
-    assert!(matches!(installed, Err(Error::SnapshotOutOfDate { .. })), "{installed:?}");
+    assert_matches!(installed, Err(Error::SnapshotOutOfDate { .. }));
 }
 
 #[test]
@@ -78,7 +79,7 @@ fn a_stray_ready_of_the_only_voter_is_an_error() {
     let mut member = Member::new(1, &conf(&[1]));
     member.raw.campaign().unwrap();
     drop(member.raw.ready());
-    assert!(matches!(member.try_run(), Err(Error::ReadyTakenElsewhere { group: GROUP })));
+    assert_matches!(member.try_run(), Err(Error::ReadyTakenElsewhere { group: GROUP }));
 }
 
 #[test]
@@ -106,7 +107,7 @@ fn only_a_declared_first_start_creates_the_log_and_the_group() {
     open(GROUP, Some(conf(&[1]))).unwrap();
     assert_eq!(open(GROUP, Some(conf(&[1, 2]))).unwrap().conf_state(), conf(&[1]));
     assert_eq!(open(GROUP, None).unwrap().conf_state(), conf(&[1]));
-    assert!(matches!(open(8, None), Err(Error::NoSuchGroup { group: 8 })));
+    assert_matches!(open(8, None), Err(Error::NoSuchGroup { group: 8 }));
 }
 
 #[test]

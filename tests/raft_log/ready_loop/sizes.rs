@@ -1,5 +1,6 @@
 //! Whatever a loop accepts is written, however large it is in the log.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::eraftpb::{Entry, MessageType};
@@ -49,7 +50,7 @@ fn an_entry_of_the_largest_size_is_committed_and_a_larger_one_is_refused() {
         for (context, overhead) in [(&b""[..], 0), (b"id", 6)] {
             for member in [&mut leader, &mut follower] {
                 let refusal = member.propose(context, &vec![7; max - overhead + 1]).unwrap_err();
-                assert!(matches!(refusal, Refusal::EntryTooLarge { .. }), "{refusal}");
+                assert_matches!(refusal, Refusal::EntryTooLarge { .. });
                 member.propose(context, &vec![7; max - overhead]).unwrap();
                 member.propose(context, &vec![7; max - overhead]).unwrap();
             }
@@ -76,7 +77,7 @@ fn a_forwarded_proposal_that_is_too_large_is_refused() {
     follower.raw.propose(vec![], vec![7; 1001]).unwrap();
     follower.run();
     let refusal = leader.step(follower.outbox.pop().unwrap()).unwrap_err();
-    assert!(matches!(refusal, Refusal::EntryTooLarge { size: 1001, max: 1000, .. }), "{refusal}");
+    assert_matches!(refusal, Refusal::EntryTooLarge { size: 1001, max: 1000, .. });
     leader.run();
 }
 
@@ -85,7 +86,7 @@ fn keys_beyond_one_batch_are_refused_at_the_call() {
     let [mut leader, mut follower] = pair(&wal());
     let mut put = |key: &u32| leader.ready_loop.put(GROUP, &key.to_le_bytes(), &[7; 1000]);
     let accepted = (0..200).find(|key| put(key).is_err()).unwrap();
-    assert!(matches!(put(&accepted), Err(Error::Log(seawall::Error::BatchTooLarge { .. }))));
+    assert_matches!(put(&accepted), Err(Error::Log(seawall::Error::BatchTooLarge { .. })));
     // The keys leave no space for this entry.
     leader.propose(b"", &[7; 2000]).unwrap();
     settle(&mut [&mut leader, &mut follower]);

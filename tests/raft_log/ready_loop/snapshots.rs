@@ -1,5 +1,6 @@
 //! A snapshot that is lost, lacks its data or cannot be installed is noticed.
 
+use std::assert_matches;
 use std::io::Read as _;
 use std::sync::Arc;
 
@@ -89,7 +90,7 @@ fn a_receiver_that_does_not_stream_refuses_a_streamed_snapshot() {
     for mut receiver in [Member::new(2, &ConfState::default()), database(ConfState::default())] {
         for delivered in [message.clone(), copied(&message)] {
             let refusal = receiver.step(delivered).unwrap_err();
-            assert!(matches!(refusal, Refusal::SnapshotWithoutData { group: GROUP, .. }), "{refusal}");
+            assert_matches!(refusal, Refusal::SnapshotWithoutData { group: GROUP, .. });
         }
         receiver.run();
         assert_eq!((receiver.ready_loop.applied(), receiver.storage().recovered().last_index), (0, 0));
@@ -102,7 +103,7 @@ fn a_streamed_snapshot_stops_a_receiver_that_steps_it_directly() {
     for mut receiver in [Member::new(2, &ConfState::default()), database(ConfState::default())] {
         // The prost codec keeps no field that raft's schema lacks.
         receiver.raw.step(copied(&message)).unwrap();
-        assert!(matches!(receiver.try_run(), Err(seawall::raft::Error::SnapshotNotReceived { .. })));
+        assert_matches!(receiver.try_run(), Err(seawall::raft::Error::SnapshotNotReceived { .. }));
         assert_eq!(receiver.ready_loop.applied(), 0);
     }
 }

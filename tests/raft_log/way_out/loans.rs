@@ -1,5 +1,6 @@
 //! The space that the reserve lends to snapshot files.
 
+use std::assert_matches;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -197,7 +198,7 @@ fn a_segment_from_the_reserve_that_nobody_takes_does_not_block_appends() {
     while reserve() >= whole {
         let mut batch = log.batch();
         batch.remove_group(2).unwrap();
-        assert!(matches!(log.try_submit(batch), Err(TrySubmitError::WouldBlock(_))));
+        assert_matches!(log.try_submit(batch), Err(TrySubmitError::WouldBlock(_)));
         std::thread::sleep(PAUSE);
     }
 

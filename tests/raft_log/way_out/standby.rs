@@ -19,7 +19,7 @@ use super::small_log::{
 };
 
 pub fn pair(primary: &dyn Disk, standby: &dyn Disk) -> Arc<Pair> {
-    let failover = Failover { after: Duration::from_secs(60), back_after: Duration::from_secs(3600) };
+    let failover = Failover { after: Duration::from_mins(1), back_after: Duration::from_hours(1) };
     Arc::new(Pair::new(primary.subdir("a").unwrap(), standby.subdir("b").unwrap(), failover))
 }
 

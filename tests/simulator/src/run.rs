@@ -16,7 +16,7 @@ use crate::scenario::Scenario;
 use crate::schedule::{Mix, Schedule};
 
 /// A run that takes longer in simulated time makes no progress.
-const MAX_TIME: Duration = Duration::from_secs(3600);
+const MAX_TIME: Duration = Duration::from_hours(1);
 
 /// Everything that determines a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -14,14 +14,14 @@ pub const GROUPS: u64 = 3;
 
 pub fn options(segment: u64) -> RaftOptions {
     let wal =
-        Options::new().segment_size(segment).max_staged_size(16 << 10).idle_marker(Duration::from_secs(3600));
+        Options::new().segment_size(segment).max_staged_size(16 << 10).idle_marker(Duration::from_hours(1));
     RaftOptions::new().create_by_default().node_id(1).wal(wal)
 }
 
 /// Options for the simulated disk. One thread does everything, so space usage is deterministic.
 pub fn simulated() -> Options {
     let wal = Options::new().segment_size(64 << 10).max_staged_size(8 << 10).mmap(false);
-    wal.idle_marker(Duration::from_secs(3600)).threads(false)
+    wal.idle_marker(Duration::from_hours(1)).threads(false)
 }
 
 pub fn open(disk: &SimDisk) -> Result<RaftLog> {

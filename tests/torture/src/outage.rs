@@ -25,7 +25,7 @@ const KEYS: usize = 12;
 /// moments.
 const ANSWER_WITHIN: Duration = Duration::from_millis(200);
 const PAUSE: Duration = Duration::from_millis(5);
-const SETTLE_WITHIN: Duration = Duration::from_secs(60);
+const SETTLE_WITHIN: Duration = Duration::from_mins(1);
 const CALM: Duration = Duration::from_millis(700);
 /// The duration of an event that does not end by itself.
 const LASTS: Duration = Duration::from_secs(4);

@@ -16,6 +16,7 @@
 
 mod ways;
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -439,7 +440,7 @@ fn run(way_in: WayIn, way: Way, rng: &mut Rng) {
             let refused = episode.start_victim(&disk).unwrap_err();
             assert!(matches!(refused.downcast_ref(), Some(Error::NoLog { .. })), "{refused}");
             let missing = RaftLog::open(tempfile::tempdir().unwrap().path().join("missing"));
-            assert!(matches!(missing, Err(Error::NoLog { .. })));
+            assert_matches!(missing, Err(Error::NoLog { .. }));
         }
         Way::OtherDirectory => {
             let refused = episode.start_victim(&disk).unwrap_err();

@@ -36,7 +36,7 @@ use super::{Store, get_then_put, without_credentials};
 ///     // An http:// endpoint also needs AWS_ALLOW_HTTP=true.
 ///     let s3 = AmazonS3Builder::from_env().with_bucket_name("backups").build()?;
 ///     let store = Arc::new(Bucket::open(Arc::new(s3), "node-1"));
-///     let running = Archiver::new(&log, store).every(Duration::from_secs(60));
+///     let running = Archiver::new(&log, store).every(Duration::from_mins(1));
 ///
 ///     if let Some(Err(e)) = running.last() {
 ///         eprintln!("archiving failed: {e}");

@@ -27,7 +27,7 @@ const STAGING: &str = "staging";
 const UNFINISHED: &str = ".unfinished";
 
 /// A staged file of this age was left by a killed process.
-const ABANDONED_AFTER: Duration = Duration::from_secs(86_400);
+const ABANDONED_AFTER: Duration = Duration::from_hours(24);
 
 impl Directory {
     /// Opens the store in this directory, creating the directory if it is missing.

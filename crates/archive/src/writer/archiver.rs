@@ -29,7 +29,7 @@ use crate::store::{Cancellable, Client, Deadline, Store};
 use crate::time::{Millis, Seconds};
 
 /// How long an archiver that is stopping waits for the store.
-pub(super) const STOP_DEADLINE: Deadline = Deadline::PerCall(Duration::from_secs(60));
+pub(super) const STOP_DEADLINE: Deadline = Deadline::PerCall(Duration::from_mins(1));
 
 /// The minimum and maximum lease when the application calls [`Archiver::save`] itself.
 /// The lease is how long the archiver counts as alive after a run.

@@ -21,7 +21,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout_at};
 
 /// How long an answer may take, on any machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Connects to a bucket. The client never retries, so every fault reaches the archive.
 pub fn bucket(address: &str, name: &str, [key, secret]: [&str; 2]) -> AmazonS3 {

@@ -24,7 +24,7 @@ use server::{KEYS, Server};
 const GROUPS: u64 = 300;
 
 /// Long enough for every fault to occur, on any machine.
-const LONG: Duration = Duration::from_secs(120);
+const LONG: Duration = Duration::from_mins(2);
 
 /// All entries of all groups.
 fn content(log: &GroupLog) -> BTreeMap<u64, Vec<(u64, Vec<u8>)>> {

@@ -67,7 +67,7 @@ fn archive(wal: &Wal, store: &Arc<Bucket>, is_over: &AtomicBool) -> (u32, u32) {
     let mut succeeded = 0;
     let mut failed = 0;
     while !is_over.load(Ordering::Relaxed) {
-        let mut archiver = Archiver::new(wal, store.clone()).keep_for(Duration::from_secs(3600));
+        let mut archiver = Archiver::new(wal, store.clone()).keep_for(Duration::from_hours(1));
         for _ in 0..20 {
             *(if archiver.save().is_ok() { &mut succeeded } else { &mut failed }) += 1;
             thread::sleep(Duration::from_millis(100));

@@ -4,6 +4,7 @@
 //! the edits reach the parsers and everything behind them. Nothing may panic, hang or exhaust
 //! memory.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -104,7 +105,7 @@ pub fn archive_manifests(input: &[u8]) -> bool {
         if let Some(range) = status.ranges.get(input.len() % status.ranges.len().max(1)) {
             // The parts may be garbage, but the plan for a reported second exists.
             let planned = Plan::new(&store, Moment::At(*range.end()));
-            assert!(matches!(planned, Ok(_) | Err(seawall_archive::Error::Damaged { .. })), "{planned:?}");
+            assert_matches!(planned, Ok(_) | Err(seawall_archive::Error::Damaged { .. }));
             drop(restore(Moment::At(*range.start())));
         }
     }

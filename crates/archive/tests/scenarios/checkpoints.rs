@@ -1,5 +1,6 @@
 //! A restored log fits the application's state, or the restore is refused.
 
+use std::assert_matches;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -102,7 +103,7 @@ fn a_log_with_a_checkpoint_is_refused_without_the_age_of_the_state() {
     });
     for moment in [Moment::Latest, Moment::At(at(5))] {
         let refused = restore(&*world.store, world.dir("copy"), moment);
-        assert!(matches!(refused, Err(Error::NeedsStateAge)), "{refused:?}");
+        assert_matches!(refused, Err(Error::NeedsStateAge));
     }
 }
 
@@ -128,7 +129,7 @@ fn a_state_that_is_too_new_is_refused() {
     let backup = world.backup(&program.wal);
     for age in [&backup, &StateAge::At(at(100))] {
         let refused = problem(world.restore_for(Moment::Latest, age));
-        assert!(matches!(refused, StateProblem::NewerThanArchive { .. }), "{refused}");
+        assert_matches!(refused, StateProblem::NewerThanArchive { .. });
     }
     program.run(101..=180);
     for age in [&backup, &StateAge::At(at(100))] {
@@ -192,7 +193,7 @@ fn a_gap_and_expired_records_are_refused() {
     program.archiver.forget_older_than(Duration::from_secs(50)).unwrap();
     for age in [&after_gap, &StateAge::At(at(250)), &StateAge::Empty] {
         let refused = problem(world.restore_for(Moment::Latest, age));
-        assert!(matches!(refused, StateProblem::Expired { .. }), "{refused}");
+        assert_matches!(refused, StateProblem::Expired { .. });
     }
 }
 
@@ -210,7 +211,7 @@ fn a_segment_that_was_archived_corrupt_is_a_gap() {
     program.archiver.save().unwrap();
     program.run(111..=240);
     let refused = problem(world.restore_for(Moment::Latest, &StateAge::Empty));
-    assert!(matches!(refused, StateProblem::Gap { .. }), "{refused}");
+    assert_matches!(refused, StateProblem::Gap { .. });
 }
 
 #[test]
@@ -219,7 +220,7 @@ fn only_an_unopened_backup_of_the_same_log_counts() {
     let mut program = Program::start(&world, world.open("log"));
     program.run(1..=60);
     let other = world.backup(&world.open("other"));
-    assert!(matches!(problem(world.restore_for(Moment::Latest, &other)), StateProblem::OtherLog { .. }));
+    assert_matches!(problem(world.restore_for(Moment::Latest, &other)), StateProblem::OtherLog { .. });
     let StateAge::Backup(opened) = world.backup(&program.wal) else { panic!() };
     drop(world.options().open(&opened).unwrap());
     for dir in [opened, world.dir("log"), world.dir("archive")] {

@@ -1,5 +1,6 @@
 //! A wrong clock neither changes nor costs history.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use seawall_archive::{Error, Moment, moments};
 
 use crate::world::{TEN_YEARS, World, all, at};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 #[test]
 fn a_process_that_starts_with_a_wrong_clock() {
@@ -31,7 +32,7 @@ fn a_process_that_starts_with_a_wrong_clock() {
         assert_eq!(world.as_of(7200).unwrap().len(), 23);
         assert_eq!(world.restored(Moment::Latest).unwrap().len(), 24);
         // Nobody knows when the twelve records were really written.
-        assert!(matches!(world.as_of(25), Err(Error::NotCovered { .. })));
+        assert_matches!(world.as_of(25), Err(Error::NotCovered { .. }));
     }
 }
 
@@ -61,7 +62,7 @@ fn seconds_that_the_clock_showed_twice_are_refused() {
     let wal = world.open("log");
     world.run(&wal, &mut world.archiver(&wal), [25, 35, 45, 55]);
     assert_eq!(world.ranges(), [(10, 24), (41, 55)]);
-    assert!(matches!(world.as_of(30), Err(Error::NotCovered { .. })));
+    assert_matches!(world.as_of(30), Err(Error::NotCovered { .. }));
     assert_eq!(world.as_of(50).unwrap(), [10, 20, 30, 40, 25, 35, 45]);
 }
 

@@ -105,7 +105,7 @@ fn a_quiet_log_is_rarely_listed() {
     let wal = world.options().open_on(Arc::new(SimDisk::new())).unwrap();
     (0..150).for_each(|_| _ = world.write(&wal, 0));
     assert!(wal.segments().len() >= 10);
-    let mut archiver = world.archiver(&wal).keep_for(Duration::from_secs(7 * 86_400));
+    let mut archiver = world.archiver(&wal).keep_for(Duration::from_hours(7 * 24));
     archiver.save().unwrap();
     let lists = count(&world, "list");
     for minute in 1..=1440 {

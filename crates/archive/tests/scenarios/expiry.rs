@@ -21,7 +21,7 @@ fn with_save_and_in_short_lived_processes() {
         if second % 200 == 0 {
             archiver.save().unwrap();
         } else {
-            archiver.every(Duration::from_secs(3600)).stop().unwrap();
+            archiver.every(Duration::from_hours(1)).stop().unwrap();
         }
         assert_eq!(first(&world), at((second - 500).max(0)));
     }
@@ -108,7 +108,7 @@ fn but_a_trial_restore_expires_only_its_own() {
 }
 
 const DAY: i64 = 86_400;
-const WEEK: Duration = Duration::from_secs(7 * 86_400);
+const WEEK: Duration = Duration::from_hours(7 * 24);
 
 #[test]
 fn but_not_recent_ones_after_a_mistaken_promotion() {
@@ -135,7 +135,7 @@ fn in_a_program_that_runs_briefly_once_a_day() {
     let world = World::new();
     let wal = world.open("log");
     for day in 0..20 {
-        let mut archiver = world.archiver(&wal).keep_for(Duration::from_secs(3 * 86_400));
+        let mut archiver = world.archiver(&wal).keep_for(Duration::from_hours(3 * 24));
         world.run(&wal, &mut archiver, (0..4).map(|run| day * DAY + 10 * run));
     }
     assert!((at(15 * DAY)..=at(16 * DAY)).contains(&first(&world)), "{:?}", first(&world));
@@ -145,7 +145,7 @@ fn in_a_program_that_runs_briefly_once_a_day() {
 fn of_a_trial_restore_once_it_has_ended() {
     let world = World::new();
     let wal = world.open("log");
-    let mut production = world.archiver(&wal).keep_for(Duration::from_secs(7200));
+    let mut production = world.archiver(&wal).keep_for(Duration::from_hours(2));
     world.run(&wal, &mut production, [1]);
     let trial = world.restore_and_open("trial", Moment::Latest);
     let mut tester = world.archiver(&trial);
@@ -219,7 +219,7 @@ fn and_an_archiver_that_stops_does_not_bring_one_back() {
 
 #[test]
 fn but_not_before_the_retention_of_their_own_timeline() {
-    let hour = Duration::from_secs(3600);
+    let hour = Duration::from_hours(1);
     let world = World::new();
     let wal = world.open("log");
     world.run(&wal, &mut world.archiver(&wal).keep_for(WEEK), (1..=48).map(|n| n * 3600));

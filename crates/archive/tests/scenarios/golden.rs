@@ -6,6 +6,7 @@
 //! and `checkpoint` in layouts 4 and 5 from one that keeps a checkpoint. `layout-5/snapshots` has a
 //! snapshot list.
 
+use std::assert_matches;
 use std::path::Path;
 
 use seawall::Lsn;
@@ -51,7 +52,7 @@ fn both_layouts_restore_every_second() {
         let world = golden(name);
         check_history(&world);
         assert_eq!(world.ranges(), [(first, 20), (101, 106)], "{name}");
-        assert!(matches!(world.as_of(107), Err(Error::BeyondEnd { .. })));
+        assert_matches!(world.as_of(107), Err(Error::BeyondEnd { .. }));
         let (end, _) = seawall_archive::moments(&*world.store).unwrap()[1];
         assert_eq!(world.restored(Moment::Below(end)).unwrap(), all(1..=10), "{name}");
     }
@@ -94,7 +95,7 @@ fn check_checkpoint(layout: u32, replay_start: fn(Lsn) -> Lsn) {
     assert!(manifest.starts_with(format!("seawall archive {layout}\n").as_bytes()));
     assert!(verify(&*world.store, |_| {}).unwrap().is_ok());
     for second in 1..=6 {
-        assert!(matches!(world.as_of(second), Err(Error::NeedsStateAge)));
+        assert_matches!(world.as_of(second), Err(Error::NeedsStateAge));
         // No restore point precedes the state, so the replay begins with the first record.
         let wal = world.restore_for(Moment::At(at(second)), &StateAge::At(at(second))).unwrap();
         assert_eq!(replayed(&wal), all(1..=second));
@@ -146,7 +147,7 @@ fn a_gap_in_layout_1_is_reported() {
     let world = golden("layout-1/gap");
     assert_eq!(world.ranges(), [(2, 2), (20, 22)]);
     assert_eq!(status(&*world.store).unwrap().gaps.len(), 1);
-    assert!(matches!(world.as_of(10), Err(Error::Gap { .. })));
+    assert_matches!(world.as_of(10), Err(Error::Gap { .. }));
     assert_eq!(world.as_of(2).unwrap(), [1, 2]);
 }
 

@@ -1,5 +1,7 @@
 //! A restore yields exactly what was asked for, or fails.
 
+use std::assert_matches;
+
 use seawall::{Compression, Wal};
 use seawall_archive::{Error, Moment, moments, restore, status, verify};
 
@@ -14,10 +16,7 @@ fn a_time_past_the_end_is_restored_only_if_the_log_is_known_to_have_been_quiet()
     let end = wal.durable_lsn();
     for moment in [Moment::At(at(4)), Moment::At(at(3 * 86_400)), Moment::Below(end.plus(1))] {
         let refused = world.restored(moment);
-        assert!(
-            matches!(refused, Err(Error::BeyondEnd { end: e, until }) if (e, until) == (end, at(3))),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(Error::BeyondEnd { end: e, until }) if (e, until) == (end, at(3)));
         assert!(refused.unwrap_err().to_string().contains("2023-11-14 22:13:23 UTC"));
     }
     for second in 4..50 {
@@ -62,10 +61,7 @@ fn status_and_verify_leave_out_a_gap() {
     assert_eq!(world.ranges(), [(1, 1), (41, 41), (81, 81)]);
     assert_eq!(verify(&*world.store, |_| {}).unwrap().ranges, status(&*world.store).unwrap().ranges);
     let gap = world.as_of(60).unwrap_err();
-    assert!(
-        matches!(gap, Error::Gap { before, after } if (before, after) == (saved[1].0, saved[2].0)),
-        "{gap}"
-    );
+    assert_matches!(gap, Error::Gap { before, after } if (before, after) == (saved[1].0, saved[2].0));
     for (end, time) in saved {
         let restored = world.restored(Moment::At(time)).unwrap();
         assert_eq!(restored.last(), Some(&second_of(time)));
@@ -140,7 +136,7 @@ fn a_gap_is_named_although_a_later_run_shares_its_last_second() {
     (2..60).for_each(|second| wal.release(world.write(&wal, second)).unwrap());
     world.run(&wal, &mut archiver, [60, 60]);
     let refused = world.as_of(30).unwrap_err();
-    assert!(matches!(refused, Error::Gap { .. }), "{refused}");
+    assert_matches!(refused, Error::Gap { .. });
 }
 
 #[test]

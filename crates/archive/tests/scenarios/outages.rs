@@ -1,5 +1,6 @@
 //! Archiving continues, and its limits hold, while something else is broken.
 
+use std::assert_matches;
 use std::io;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
@@ -111,7 +112,7 @@ fn an_archive_that_has_lost_all_its_parts_is_damaged_and_not_empty() {
         std::fs::remove_file(world.dir("archive").join(part)).unwrap();
     }
     let error = status(&*world.store).unwrap_err();
-    assert!(matches!(error, Error::Damaged { .. }), "{error}");
+    assert_matches!(error, Error::Damaged { .. });
 }
 
 #[test]
@@ -152,7 +153,7 @@ fn a_corrupt_record_of_one_stream_does_not_stop_the_others() {
     let streams = open("log");
     let mut archiver = world.archiver(streams.log().wal());
     let reported = archiver.save().unwrap_err();
-    assert!(matches!(reported, Error::Log(seawall::Error::Corruption(_))), "{reported}");
+    assert_matches!(reported, Error::Log(seawall::Error::Corruption(_)));
     streams.stream("healthy").unwrap().append([60; 3000]).unwrap();
     archiver.save().unwrap();
     assert_eq!(world.archiver(streams.log().wal()).save().unwrap().bytes, 0);
@@ -178,7 +179,7 @@ fn a_second_archiver_at_the_first_start_does_not_fork_the_timeline() {
         let pause = resumed.lock().unwrap().take_if(|_| op == "get" && is_claimed);
         if let Some(resumed) = pause {
             claimed.send(()).unwrap();
-            _ = resumed.recv_timeout(Duration::from_secs(60));
+            _ = resumed.recv_timeout(Duration::from_mins(1));
         }
         Ok(None)
     });
@@ -208,13 +209,10 @@ fn stopping_has_a_deadline_while_the_store_hangs() {
         }
         Ok(None)
     });
-    let running = world.archiver(&wal).keep_until_saved(1 << 20).unwrap().every(Duration::from_secs(60));
+    let running = world.archiver(&wal).keep_until_saved(1 << 20).unwrap().every(Duration::from_mins(1));
     hangs.recv().unwrap();
     let stopped = running.stop_within(Duration::from_millis(100)).unwrap_err();
-    assert!(
-        matches!(&stopped, Error::Store { source, .. } if source.kind() == io::ErrorKind::TimedOut),
-        "{stopped}"
-    );
+    assert_matches!(&stopped, Error::Store { source, .. } if source.kind() == io::ErrorKind::TimedOut);
     drop(wal);
     assert_eq!(seconds_in(&world.open("log")), [1]);
 }
@@ -224,14 +222,14 @@ fn a_running_archiver_checks_and_repairs_the_archive() {
     let world = World::new();
     let wal = world.open("log");
     world.run(&wal, &mut world.archiver(&wal), 1..14);
-    let running = world.archiver(&wal).every(Duration::from_secs(3600));
+    let running = world.archiver(&wal).every(Duration::from_hours(1));
     running.check().unwrap();
     let corrupt = |name: &String| std::fs::write(world.dir("archive").join(name), b"rot").unwrap();
     world.objects("segments/").iter().for_each(corrupt);
     running.check().unwrap();
     assert_eq!(world.restored(Moment::Latest).unwrap(), all(1..14));
     corrupt(&world.objects("catalog/points/")[0]);
-    assert!(matches!(running.check(), Err(Error::Damaged { .. })));
+    assert_matches!(running.check(), Err(Error::Damaged { .. }));
 }
 
 #[test]
@@ -247,8 +245,8 @@ fn a_store_that_can_read_no_object_is_down() {
         true => Err(io::ErrorKind::PermissionDenied.into()),
         false => Ok(None),
     });
-    assert!(matches!(archiver.save(), Err(Error::Store { op: "read", .. })));
-    assert!(matches!(verify(&*world.store, |_| {}), Err(Error::Store { .. })));
+    assert_matches!(archiver.save(), Err(Error::Store { op: "read", .. }));
+    assert_matches!(verify(&*world.store, |_| {}), Err(Error::Store { .. }));
     assert_eq!(world.objects(""), objects);
 }
 
@@ -277,5 +275,5 @@ fn a_check_succeeds_without_the_right_to_delete() {
     });
     let mut archiver = world.archiver(&wal).keep_for(Duration::from_secs(1));
     archiver.check().unwrap();
-    assert!(matches!(archiver.save(), Err(Error::Store { op: "remove", .. })));
+    assert_matches!(archiver.save(), Err(Error::Store { op: "remove", .. }));
 }

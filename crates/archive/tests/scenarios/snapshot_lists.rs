@@ -57,7 +57,7 @@ fn a_lost_list_is_not_read_once_for_each_restore_point() {
     world.set_clock(200);
     archiver.save().unwrap();
 
-    let expiry = requests_of(&world, || _ = archiver.forget_older_than(Duration::from_secs(3600)).unwrap());
+    let expiry = requests_of(&world, || _ = archiver.forget_older_than(Duration::from_hours(1)).unwrap());
     let status = requests_of(&world, || assert_eq!(status(&*world.store).unwrap().damaged, 200));
     assert!(expiry < 50 && status < 100, "requests of an expiry: {expiry}, of status: {status}");
 }

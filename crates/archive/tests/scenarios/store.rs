@@ -1,5 +1,6 @@
 //! The store lies, vanishes, loses objects, panics or hangs.
 
+use std::assert_matches;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
@@ -46,7 +47,7 @@ fn an_unmounted_volume_is_not_a_new_archive() {
     let mut restarted = open();
     world.write(&wal, 4);
     for archiver in [&mut running, &mut restarted] {
-        assert!(matches!(archiver.save(), Err(Error::ArchiveMissing { record }) if record.is_file()));
+        assert_matches!(archiver.save(), Err(Error::ArchiveMissing { record }) if record.is_file());
     }
     std::fs::remove_dir(world.dir("archive")).expect("nothing was written to the mount point");
     std::fs::rename(world.dir("volume"), world.dir("archive")).unwrap();
@@ -105,7 +106,7 @@ fn corruption_is_repaired_while_the_log_has_the_bytes_and_reported_afterwards() 
     archiver.check().unwrap();
     corrupt();
     wal.release(wal.durable_lsn()).unwrap();
-    assert!(matches!(archiver.check(), Err(Error::Damaged { .. })));
+    assert_matches!(archiver.check(), Err(Error::Damaged { .. }));
     assert_eq!(world.restored(Moment::Latest).unwrap(), seconds_in(&wal));
 }
 
@@ -121,7 +122,7 @@ fn a_panic_in_the_store_is_an_error_and_archiving_goes_on() {
     }
     let error = running.last().unwrap().unwrap_err();
     assert!(error.to_string().contains("panicked: a bug"), "{error}");
-    world.archiver(&wal).every(Duration::from_secs(60)).stop().unwrap_err();
+    world.archiver(&wal).every(Duration::from_mins(1)).stop().unwrap_err();
     world.store.reset();
     running.stop().unwrap();
     assert_eq!(world.restored(Moment::Latest).unwrap(), [1]);
@@ -185,7 +186,7 @@ fn a_store_that_hangs_does_not_fill_the_disk_of_the_log() {
     });
     drop(resume);
     let (abandoned, next) = saving.join().unwrap();
-    assert!(matches!(abandoned, Err(Error::TooSlow { most: 300_000 })), "{abandoned:?}");
+    assert_matches!(abandoned, Err(Error::TooSlow { most: 300_000 }));
     next.unwrap();
     assert_eq!(world.restored(Moment::Latest).unwrap(), seconds_in(&wal));
 }
@@ -203,7 +204,7 @@ fn a_bucket_outlives_the_runtime_of_its_caller() {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let store = Arc::new(seawall_archive::Bucket::open(bucket.clone(), "log"));
-        let mut running = Some(Archiver::new(&wal, store.clone()).every(Duration::from_secs(3600)));
+        let mut running = Some(Archiver::new(&wal, store.clone()).every(Duration::from_hours(1)));
         let owned = running.take_if(|_| is_owned_by_a_task);
         runtime.spawn(async move {
             std::future::pending::<()>().await;
@@ -237,7 +238,7 @@ fn credentials_for_only_the_required_prefixes_can_archive_expire_and_restore() {
     assert_eq!(world.restored(Moment::Latest).unwrap(), [1, 1, 2, 2, 200, 200, 400, 400]);
     assert!(world.as_of(1).is_err());
     let inside = wal.iter().last().unwrap().unwrap().lsn();
-    assert!(matches!(world.restored(Moment::Below(inside)), Err(seawall_archive::Error::SplitsBatch { .. })));
+    assert_matches!(world.restored(Moment::Below(inside)), Err(seawall_archive::Error::SplitsBatch { .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Several copies of a log use one archive.
 
+use std::assert_matches;
+
 use seawall_archive::{Error, Moment, Plan, Role, moments, promote, status, verify};
 use seawall_test_support::copy::copy_log;
 
@@ -42,7 +44,7 @@ fn a_trial_restore_does_not_take_over() {
     promote(&*world.store, 2).unwrap();
     assert_eq!(world.restored(Moment::Latest).unwrap(), seconds_in(&trial));
     assert_eq!(world.as_of(20).unwrap(), [1, 2, 3, 4, 5, 10, 11]);
-    assert!(matches!(promote(&*world.store, 9), Err(Error::NoSuchTimeline { timeline: 9 })));
+    assert_matches!(promote(&*world.store, 9), Err(Error::NoSuchTimeline { timeline: 9 }));
 }
 
 #[test]
@@ -131,9 +133,7 @@ fn a_log_can_be_restored_again_and_again() {
         assert!(expected.ends_with(&restored) && !restored.is_empty(), "second {second}: {restored:?}");
     }
     // The first log may have run on after its last restore point.
-    assert!(
-        matches!(world.as_of(80), Err(Error::NotCovered { before, after }) if (before, after) == (at(59), at(100)))
-    );
+    assert_matches!(world.as_of(80), Err(Error::NotCovered { before, after }) if (before, after) == (at(59), at(100)));
     // LSNs follow the ancestry of the current timeline, which does not include the second log.
     let (end, _) = moments(&*world.store).unwrap()[2];
     assert_eq!(world.restored(Moment::Below(end)).unwrap().last(), Some(&21));

@@ -201,7 +201,7 @@ fn one_node(run: &Run<'_>, interface: Interface) -> Outcome {
     apply_all(&mut node);
     beside_raft(run, 1, || {
         for first in (0..proposals(run)).step_by(BATCH as usize) {
-            let propose = |n| node.propose(payload(n).to_vec(), Duration::from_secs(600)).unwrap();
+            let propose = |n| node.propose(payload(n).to_vec(), Duration::from_mins(10)).unwrap();
             let pending: Vec<_> = (first..first + BATCH).map(propose).collect();
             apply_all(&mut node);
             pending.into_iter().for_each(|proposal| _ = proposal.wait().unwrap());

@@ -76,7 +76,7 @@ pub(super) fn open(scheme: &str, path: &str, endpoint: Option<&str>) -> Result<B
     // A request may take as long as a slow link needs, provided that data keeps arriving.
     let options = [(ClientConfigKey::Timeout, "1h"), (ClientConfigKey::ReadTimeout, "60s")];
     let retry =
-        RetryConfig { max_retries: 4, retry_timeout: Duration::from_secs(60), ..RetryConfig::default() };
+        RetryConfig { max_retries: 4, retry_timeout: Duration::from_mins(1), ..RetryConfig::default() };
     macro_rules! build {
         ($builder:expr, $key:ident, $endpoint_key:ident $(, $fallback_key:ident)?) => {{
             let builder =

@@ -305,6 +305,8 @@ fn numbered(name: &str) -> Option<(Queue, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn files(names: &[&str]) -> tempfile::TempDir {
@@ -335,7 +337,7 @@ mod tests {
 
     #[test]
     fn a_directory_without_a_log_is_refused() {
-        assert!(matches!(holes(files(&["LOCK"]).path(), None), Err(Failure::Undone(_))));
-        assert!(matches!(holes(Path::new("/nowhere/at/all"), None), Err(Failure::Undone(_))));
+        assert_matches!(holes(files(&["LOCK"]).path(), None), Err(Failure::Undone(_)));
+        assert_matches!(holes(Path::new("/nowhere/at/all"), None), Err(Failure::Undone(_)));
     }
 }

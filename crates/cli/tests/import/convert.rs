@@ -2,6 +2,7 @@
 //! same groups, entries and states. Incomplete groups, and those that raft could not start with,
 //! are rejected with a reason.
 
+use std::assert_matches;
 use std::path::PathBuf;
 
 use crate::import_support::*;
@@ -516,6 +517,6 @@ fn no_empty_log_is_created_in_the_directory_of_raft_engine() {
     source.close();
     let before = contents(&source.old());
     let refused = seawall::raft::RaftLog::open(source.old()).unwrap_err();
-    assert!(matches!(refused, seawall::raft::Error::RaftEngineDirectory { .. }), "{refused}");
+    assert_matches!(refused, seawall::raft::Error::RaftEngineDirectory { .. });
     assert!(contents(&source.old()) == before);
 }

@@ -6,6 +6,7 @@
 #[allow(unreachable_pub)]
 mod engine;
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -334,15 +335,15 @@ fn the_example_refuses_what_the_guide_says() {
     let append =
         |index| write(&|batch| batch.add_entries::<Entries>(1, &[Entry { index, ..Entry::default() }]));
     append(5).unwrap();
-    assert!(matches!(append(7), Err(engine::Error::Log(GroupError::Gap { .. }))));
-    assert!(matches!(append(4), Err(engine::Error::Log(GroupError::BelowFirst { .. }))));
+    assert_matches!(append(7), Err(engine::Error::Log(GroupError::Gap { .. })));
+    assert_matches!(append(4), Err(engine::Error::Log(GroupError::BelowFirst { .. })));
     let apart = [6, 10].map(|index| Entry { index, ..Entry::default() });
     let with_gap = write(&|batch| batch.add_entries::<Entries>(1, &apart));
-    assert!(matches!(with_gap, Err(engine::Error::Log(GroupError::NotContiguous { index: 10, .. }))));
+    assert_matches!(with_gap, Err(engine::Error::Log(GroupError::NotContiguous { index: 10, .. })));
     let long_key = write(&|batch| batch.put(1, vec![0; 1025], Vec::new()));
-    assert!(matches!(long_key, Err(engine::Error::Log(GroupError::KeyLimit { .. }))));
+    assert_matches!(long_key, Err(engine::Error::Log(GroupError::KeyLimit { .. })));
     let long_value = write(&|batch| batch.put(1, vec![0], vec![0; (1 << 20) + 1]));
-    assert!(matches!(long_value, Err(engine::Error::Log(GroupError::KeyLimit { .. }))));
+    assert_matches!(long_value, Err(engine::Error::Log(GroupError::KeyLimit { .. })));
     let large = |index| Entry { index, data: vec![0; 100 << 10].into(), ..Entry::default() };
     let large_batch = write(&|batch| batch.add_entries::<Entries>(1, &[large(6), large(7)]));
     assert!(matches!(
@@ -363,7 +364,7 @@ fn the_example_refuses_the_directory_of_a_raft_log() {
         .create_group(7, members)
         .unwrap();
     let refused = engine::Engine::open(dir.path(), seawall::groups::GroupOptions::new());
-    assert!(matches!(refused, Err(engine::Error::ForeignGroup(7))), "{refused:?}");
+    assert_matches!(refused, Err(engine::Error::ForeignGroup(7)));
 }
 
 #[test]
@@ -373,9 +374,9 @@ fn the_example_refuses_the_directory_of_raft_engine() {
     both.theirs.close();
     let dir = both.theirs.old();
     let refused = engine::Engine::open(&dir, GroupOptions::new());
-    assert!(matches!(refused, Err(engine::Error::RaftEngineDirectory(_))), "{refused:?}");
+    assert_matches!(refused, Err(engine::Error::RaftEngineDirectory(_)));
     let refused = seawall::raft::RaftLog::open(&dir);
-    assert!(matches!(refused, Err(seawall::raft::Error::RaftEngineDirectory { .. })), "{refused:?}");
+    assert_matches!(refused, Err(seawall::raft::Error::RaftEngineDirectory { .. }));
 }
 
 #[test]

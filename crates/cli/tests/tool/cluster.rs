@@ -97,7 +97,7 @@ impl Cluster {
     fn init(&self, group: u64, voters: &[u64]) {
         let begun = std::time::Instant::now();
         while let Err(e) = self.runtime.block_on(self.hosts[&1].0.init(group, voters.to_vec())) {
-            assert!(e.is_transient() && begun.elapsed() < Duration::from_secs(60), "{e}");
+            assert!(e.is_transient() && begun.elapsed() < Duration::from_mins(1), "{e}");
         }
     }
 
@@ -166,7 +166,7 @@ impl Cluster {
             if output.status.code() == Some(3) && text(&output).contains(problem) {
                 return text(&output);
             }
-            assert!(begun.elapsed() < Duration::from_secs(60), "the status never shows: {problem}");
+            assert!(begun.elapsed() < Duration::from_mins(1), "the status never shows: {problem}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }
@@ -181,7 +181,7 @@ impl Cluster {
     }
 
     pub(crate) fn propose(&self, group: u64, command: &str) {
-        let replica = self.hosts[&1].1.get(group).unwrap().within(Duration::from_secs(60));
+        let replica = self.hosts[&1].1.get(group).unwrap().within(Duration::from_mins(1));
         self.runtime.block_on(replica.propose(command.to_owned())).unwrap();
     }
 }
@@ -234,7 +234,7 @@ fn a_transfer_of_leadership_during_the_status_is_no_outage() {
     cluster.run("transfer-leader 5 1", 0);
     let proxy = TcpListener::bind(ANY_PORT).unwrap();
     let endpoint = std::mem::replace(&mut cluster.endpoints[0], proxy.local_addr().unwrap().to_string());
-    let leader = cluster.hosts[&1].1.get(5).unwrap().within(Duration::from_secs(60));
+    let leader = cluster.hosts[&1].1.get(5).unwrap().within(Duration::from_mins(1));
     let runtime = cluster.runtime.handle().clone();
     std::thread::spawn(move || {
         let (first_caller, _) = proxy.accept().unwrap();
@@ -427,7 +427,7 @@ fn groups_with_too_few_voters_are_reported_and_replicated() {
 fn a_replica_that_is_slow_to_apply_is_waited_for_and_is_not_healthy() {
     let cluster = Cluster::start();
     let propose_slow = || {
-        let replica = cluster.hosts[&1].1.get(1).unwrap().within(Duration::from_secs(60));
+        let replica = cluster.hosts[&1].1.get(1).unwrap().within(Duration::from_mins(1));
         let proposals: Vec<_> = (0..60).map(|_| replica.submit("slow".to_owned()).unwrap()).collect();
         proposals.into_iter().for_each(|mut it| _ = cluster.runtime.block_on(it.answer()).unwrap());
         cluster.applied(1, 1)

@@ -275,13 +275,13 @@ fn tail_does_not_scan_an_unchanged_log_at_each_poll() {
     // Each poll makes at least one call.
     let start = Instant::now();
     let mut reads = Reads::of_process(tail.id());
-    while reads.calls < 10_000 && start.elapsed() < Duration::from_secs(120) {
+    while reads.calls < 10_000 && start.elapsed() < Duration::from_mins(2) {
         std::thread::sleep(Duration::from_millis(10));
         reads = Reads::of_process(tail.id());
     }
     let wal = Wal::open(dir.path()).unwrap();
     wal.append(b"after the pause").unwrap();
-    while tail.try_wait().unwrap().is_none() && start.elapsed() < Duration::from_secs(180) {
+    while tail.try_wait().unwrap().is_none() && start.elapsed() < Duration::from_mins(3) {
         std::thread::sleep(Duration::from_millis(10));
     }
     tail.kill().unwrap();

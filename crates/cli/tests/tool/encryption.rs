@@ -1,5 +1,6 @@
 //! The commands on an encrypted log: without a key, with a wrong one, and with the right one.
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +72,7 @@ impl Site {
 
 fn open(node: u64, options: Options, dir: &Path) -> RaftLog {
     // Without marker blocks and failovers, the layout of the segments does not depend on timing.
-    let never = Duration::from_secs(3600);
+    let never = Duration::from_hours(1);
     let options = options.segment_size(32 << 10).idle_marker(never).failover_after(never);
     RaftOptions::new().create_by_default().node_id(node).wal(options).open(dir).unwrap()
 }
@@ -520,7 +521,7 @@ fn key_usage_of_an_open_log_fails_if_a_key_may_be_hidden() {
     let log = site.open(1, "log-1");
     let assert_corrupt = |log: &RaftLog| {
         let error = log.key_usage().unwrap_err();
-        assert!(matches!(error, seawall::raft::Error::Log(seawall::Error::Corruption(_))), "{error}");
+        assert_matches!(error, seawall::raft::Error::Log(seawall::Error::Corruption(_)));
     };
     log.key_usage().unwrap();
     let snapshot = site.path("log-1/snapshots").read_dir().unwrap().next().unwrap().unwrap().path();
@@ -537,7 +538,7 @@ fn key_usage_of_an_open_log_fails_if_a_key_may_be_hidden() {
     let mut file = std::fs::File::options().write(true).open(&segments(&site.path("wal"))[0]).unwrap();
     std::io::Seek::seek(&mut file, std::io::SeekFrom::Start(8192 + 500)).unwrap();
     std::io::Write::write_all(&mut file, &[0; 16]).unwrap();
-    assert!(matches!(wal.key_usage(), Err(seawall::Error::Corruption(_))));
+    assert_matches!(wal.key_usage(), Err(seawall::Error::Corruption(_)));
 }
 
 #[test]

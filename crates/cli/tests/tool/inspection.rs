@@ -512,7 +512,7 @@ fn a_torn_tail_has_its_own_exit_status() {
     let at = copy.path().to_str().unwrap().to_owned();
     // No background thread may preallocate a segment while the files are copied.
     let options = || {
-        Options::new().segment_size(64 << 10).threads(false).idle_marker(std::time::Duration::from_secs(3600))
+        Options::new().segment_size(64 << 10).threads(false).idle_marker(std::time::Duration::from_hours(1))
     };
     let wal = options().open(dir.path()).unwrap();
     wal.append([1; 1000]).unwrap();

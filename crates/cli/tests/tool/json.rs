@@ -57,7 +57,7 @@ impl Logs {
 
         // There is no evidence that the second block was durable.
         let running = TempDir::new().unwrap();
-        let options = Options::new().idle_marker(Duration::from_secs(3600));
+        let options = Options::new().idle_marker(Duration::from_hours(1));
         let wal = options.open(running.path()).unwrap();
         let mut batch = wal.batch();
         for payload in [[1; 1000], [2; 1000]] {

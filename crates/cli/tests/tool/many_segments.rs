@@ -115,7 +115,7 @@ fn descriptors_and_mappings_do_not_grow_with_the_log() {
     check_resources("purge during a backup", clock);
 
     // The files that the backup needed are deleted without a further call.
-    let deadline = Instant::now() + std::time::Duration::from_secs(120);
+    let deadline = Instant::now() + std::time::Duration::from_mins(2);
     while std::fs::read_dir(&dir).unwrap().count() > 100 {
         assert!(Instant::now() < deadline, "released files remain");
         std::thread::sleep(std::time::Duration::from_millis(20));

@@ -142,7 +142,7 @@ fn an_unwritable_error_keeps_its_status() {
 fn ends(mut tool: Child) -> Output {
     let start = Instant::now();
     while tool.try_wait().unwrap().is_none() {
-        if start.elapsed() > Duration::from_secs(60) {
+        if start.elapsed() > Duration::from_mins(1) {
             tool.kill().unwrap();
         }
         std::thread::sleep(Duration::from_millis(5));

@@ -80,7 +80,7 @@ impl Page {
     /// in which an election can hide a problem for a moment.
     #[track_caller]
     pub fn poll(&mut self, status: i32) {
-        self.run_within(status, Duration::from_secs(60));
+        self.run_within(status, Duration::from_mins(1));
     }
 
     #[track_caller]

@@ -1,5 +1,6 @@
 //! Restores Raft groups by the steps in the guide: one member, a cluster, and a sole survivor.
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -158,7 +159,7 @@ fn a_single_member_does_not_vote_before_it_is_up_to_date() {
     group.members.insert(3, Member::found(3, page.path("/var/lib/node-3")));
     assert!(group.node(3).status().forgotten.is_some());
     let refused = group.node(3).campaign().unwrap_err();
-    assert!(matches!(refused, NodeError::HasForgotten { .. }), "{refused}");
+    assert_matches!(refused, NodeError::HasForgotten { .. });
     for _ in 0..40 {
         group.tick();
     }
@@ -182,7 +183,7 @@ fn the_last_surviving_member_continues_alone() {
     // Archiving the underlying `Wal` would leave out the snapshots.
     let store = Arc::new(Directory::open(above.path().join("other")).unwrap());
     let refused = Archiver::new(cluster.group.member(1).log().wal(), store).save();
-    assert!(matches!(refused, Err(Error::LeavesOutSnapshots)), "{refused:?}");
+    assert_matches!(refused, Err(Error::LeavesOutSnapshots));
     drop(cluster);
     let archive = above.path().join("mnt/backup/node-2");
     let dir = restored(above.path(), 2);
@@ -313,10 +314,7 @@ fn a_restore_that_would_lack_a_snapshot_is_refused_whatever_the_codec() {
             log.wal().durable_lsn()
         });
         let refused = restore(&*store, above.path().join("by library"), Moment::Below(ends[1]));
-        assert!(
-            matches!(&refused, Err(Error::MissingSnapshots { groups }) if *groups == [GROUP]),
-            "{refused:?}"
-        );
+        assert_matches!(&refused, Err(Error::MissingSnapshots { groups }) if *groups == [GROUP]);
         Plan::new(&*store, Moment::Below(ends[0]))
             .unwrap()
             .restore(above.path().join("whole"), |_| {})

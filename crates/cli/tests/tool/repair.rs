@@ -1,6 +1,7 @@
 //! `seawall repair` shows its plan, applies exactly that plan, warns that a Raft replica must not
 //! rejoin, and can be undone.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -45,7 +46,7 @@ pub fn corrupt_record(dir: &Path, lsn: seawall::Lsn) {
 
 /// Disables idle markers, so that segment boundaries do not depend on the machine's load.
 fn options() -> Options {
-    Options::new().segment_size(64 << 10).idle_marker(std::time::Duration::from_secs(3600))
+    Options::new().segment_size(64 << 10).idle_marker(std::time::Duration::from_hours(1))
 }
 
 #[test]
@@ -449,7 +450,7 @@ fn a_superblock_is_rebuilt_and_the_repair_is_undone() {
     assert_eq!(seawall(&["verify", &at]).status.code(), Some(0));
     let other =
         RaftOptions::new().create_by_default().node_id(4).wal(options()).open(dir.path()).unwrap_err();
-    assert!(matches!(other, Error::Log(seawall::Error::OwnerMismatch { found: 3, .. })), "{other}");
+    assert_matches!(other, Error::Log(seawall::Error::OwnerMismatch { found: 3, .. }));
     let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
     assert_eq!(log.unmark(|_| true).unwrap(), [7]);
     assert_eq!(log.group(7).unwrap().recovered(), known);

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::tool_support::{contents, damage_an_entry, edit, raft_log, seawall, segments, text};
 
 fn options() -> Options {
-    Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600))
+    Options::new().segment_size(64 << 10).idle_marker(Duration::from_hours(1))
 }
 
 #[track_caller]

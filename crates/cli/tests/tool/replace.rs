@@ -18,7 +18,7 @@ fn a_replacement_does_not_wait_its_whole_timeout_for_an_abandoned_founding() {
     let began = Instant::now();
     let text = cluster.run("replace 3 4 --timeout 600", 0);
     assert!(text.contains("1 of 1 replicas moved"));
-    assert!(began.elapsed() < Duration::from_secs(60));
+    assert!(began.elapsed() < Duration::from_mins(1));
 }
 
 /// Relays one admin call, and runs `before_introduce` first if that call is `Introduce`.
@@ -47,7 +47,7 @@ fn fails_if_partitions_still_appear_after_five_rounds(command: &str) {
     let runtime = cluster.runtime.handle().clone();
     let create = async move |group| {
         host.init(group, 1..=3).await.unwrap();
-        let replica = partitions.get(group).unwrap().within(Duration::from_secs(60));
+        let replica = partitions.get(group).unwrap().within(Duration::from_mins(1));
         replica.propose("hello".to_owned()).await.unwrap();
     };
 

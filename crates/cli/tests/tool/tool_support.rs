@@ -34,7 +34,7 @@ pub fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
 /// A Raft log with entries that a compaction made dead.
 pub fn raft_log(dir: &Path) -> RaftLog {
     // No marker blocks except at close, so that the layout of blocks is deterministic.
-    let options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600));
+    let options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_hours(1));
     let log = RaftOptions::new().create_by_default().node_id(3).wal(options).open(dir).unwrap();
     log.create_group(7, ConfState::from((vec![3], vec![]))).unwrap();
     log.create_group(8, ConfState::from((vec![3], vec![]))).unwrap();

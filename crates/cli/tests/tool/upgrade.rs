@@ -2,6 +2,7 @@
 //! unchanged. The logs in `tests/golden`, and their descriptions, were written by the code for that
 //! format.
 
+use std::assert_matches;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -213,7 +214,7 @@ fn an_unmounted_volume_is_not_taken_for_a_first_run() {
 
         // An application that opens the log as a migrated one is protected too.
         let migrate = || RaftOptions::new().wal(options()).migrate::<GroupStorage>(&new, old.path(), &[]);
-        assert!(matches!(migrate(), Err(MigrationError::AlreadyMigrated { .. })));
+        assert_matches!(migrate(), Err(MigrationError::AlreadyMigrated { .. }));
         let again = seawall(&["upgrade", at(old.path()), at(&new), "--again"]);
         assert!(again.status.success(), "{}", text(&again));
         if name.contains("-raft-") {

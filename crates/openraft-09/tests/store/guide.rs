@@ -29,7 +29,7 @@ async fn restart_after_a_purge(durable_snapshots: bool) -> Result<u64, Failure> 
     for _ in 0..5100 {
         raft.client_write(String::new()).await.unwrap();
     }
-    raft.wait(Some(Duration::from_secs(60))).metrics(|now| now.purged.is_some(), "purged").await.unwrap();
+    raft.wait(Some(Duration::from_mins(1))).metrics(|now| now.purged.is_some(), "purged").await.unwrap();
     raft.shutdown().await.unwrap();
     log.close().await.unwrap();
     visit(open().await?.1).await

@@ -44,7 +44,7 @@ async fn a_restarted_leader_holds_an_election_whatever_the_logs_node_id() {
         let config = Arc::new(Config::default());
         let member = Member::new(1, config, peers, store, StateMachine::default()).await.unwrap();
         member.trigger().elect().await.unwrap();
-        let wait = member.wait(Some(Duration::from_secs(60)));
+        let wait = member.wait(Some(Duration::from_mins(1)));
         wait.state(ServerState::Leader, "its election").await.unwrap();
         member.client_write("a command".to_owned()).await.unwrap();
 

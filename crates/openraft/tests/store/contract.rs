@@ -1,5 +1,6 @@
 //! The parts of openraft's log store contract that its own test suite does not cover.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -230,18 +231,18 @@ async fn a_group_has_one_store_one_codec_and_one_node() {
     let dir = tempfile::tempdir().unwrap();
     let log = LogOptions::new().first_start(true).node_id(0).open(dir.path()).unwrap();
     let store = log.group::<Nodes>(1).await.unwrap();
-    assert!(matches!(log.group::<Nodes>(1).await, Err(Error::InUse { group: 1 })));
-    assert!(matches!(log.remove_group(1).await, Err(Error::InUse { group: 1 })));
+    assert_matches!(log.group::<Nodes>(1).await, Err(Error::InUse { group: 1 }));
+    assert_matches!(log.remove_group(1).await, Err(Error::InUse { group: 1 }));
     drop(store);
     let refused = log.group_with_codec::<Nodes, Json>(1).await.unwrap_err();
-    assert!(matches!(refused, Error::OtherCodec { group: 1, .. }), "{refused}");
+    assert_matches!(refused, Error::OtherCodec { group: 1, .. });
     log.remove_group(1).await.unwrap();
     let mut store = log.group_with_codec::<Nodes, Json>(1).await.unwrap();
     store.blocking_append(entries(0..3, 1)).await.unwrap();
     assert_eq!(store.get_log_reader().await.try_get_log_entries(..).await.unwrap(), entries(0..3, 1));
     let below: &GroupLog = log.group_log();
     below.create_group(2, None).unwrap();
-    assert!(matches!(log.group::<Nodes>(2).await, Err(Error::NotOpenraft { group: 2 })));
+    assert_matches!(log.group::<Nodes>(2).await, Err(Error::NotOpenraft { group: 2 }));
     assert_eq!(log.groups(), [1, 2]);
     drop(store);
     log.close().await.unwrap();
@@ -325,7 +326,7 @@ fn another_programs_log_is_refused() {
     wal.append(b"another program's").unwrap();
     wal.close().unwrap();
     let refused = LogOptions::new().first_start(true).node_id(1).open(dir.path()).unwrap_err();
-    assert!(matches!(refused, Error::Log(seawall::groups::Error::NotGroups { .. })), "{refused}");
+    assert_matches!(refused, Error::Log(seawall::groups::Error::NotGroups { .. }));
 }
 
 #[tokio::test]
@@ -338,7 +339,7 @@ async fn clones_share_one_store() {
     clone.blocking_append(entries(2..3, 1)).await.unwrap();
     assert_eq!(indexes(&mut store).await, [0, 1, 2]);
     drop(store);
-    assert!(matches!(log.group_blocking::<Nodes>(1), Err(Error::InUse { group: 1 })));
+    assert_matches!(log.group_blocking::<Nodes>(1), Err(Error::InUse { group: 1 }));
     drop(clone);
     assert_eq!(indexes(&mut log.group_blocking(1).unwrap()).await, [0, 1, 2]);
 }

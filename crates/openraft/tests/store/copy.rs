@@ -1,5 +1,6 @@
 //! Copying a group from another log store is atomic.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use openraft::RaftLogReader as _;
@@ -89,7 +90,7 @@ async fn copy_does_not_overwrite_an_existing_group() {
     let mut other = other(&from).await;
     let mut store = copy(&log, 7, &mut other).await.unwrap();
     let refused = copy(&log, 7, &mut other).await.unwrap_err();
-    assert!(matches!(refused, Error::InUse { group: 7 }), "{refused}");
+    assert_matches!(refused, Error::InUse { group: 7 });
     drop(append(&log, &mut store, vec![entry(id(3, 5, 700), "only in the copy")]).await.unwrap());
     let all = read(&mut store).await;
     drop(store);

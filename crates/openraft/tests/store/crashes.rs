@@ -211,7 +211,7 @@ impl Adapter {
             .segment_size(24 << 10)
             .mmap(false)
             .threads(false)
-            .idle_marker(Duration::from_secs(3600));
+            .idle_marker(Duration::from_hours(1));
         Adapter {
             options: LogOptions::new().durable_state_machines(true).first_start(true).node_id(1).wal(wal),
         }

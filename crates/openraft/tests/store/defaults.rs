@@ -13,7 +13,7 @@ use crate::peers::{Member, Peers, install_snapshot, membership, read_barrier};
 use crate::support::Nodes;
 use crate::support::version::{StateMachine, Vote, append, entry, id, read_vote, start};
 
-const TIMEOUT: Option<Duration> = Some(Duration::from_secs(60));
+const TIMEOUT: Option<Duration> = Some(Duration::from_mins(1));
 
 async fn open(disk: &SimDisk, options: LogOptions) -> (Log, GroupStore<Nodes>) {
     let log = options.first_start(true).node_id(1).open_on(Arc::new(disk.clone())).unwrap();

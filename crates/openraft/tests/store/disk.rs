@@ -147,7 +147,7 @@ async fn writes_fail_over_to_the_standby() {
 async fn a_failed_sync_poisons_all_groups() {
     let disk = SimDisk::new();
     // On a slow machine, the idle marker would otherwise hit the failing sync first.
-    let wal = Options::new().idle_marker(Duration::from_secs(3600));
+    let wal = Options::new().idle_marker(Duration::from_hours(1));
     let log = LogOptions::new()
         .durable_state_machines(true)
         .first_start(true)

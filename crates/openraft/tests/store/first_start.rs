@@ -1,5 +1,7 @@
 //! Only a declared first start creates a log or a group.
 
+use std::assert_matches;
+
 use seawall::Options;
 use seawall_openraft::{Error, Log, LogOptions};
 
@@ -16,7 +18,7 @@ async fn a_missing_log_is_refused() {
     for dir in [mount_point.path(), &missing] {
         for opened in [Log::open(dir), of_node(1).open_async(dir).await] {
             let refused = opened.unwrap_err();
-            assert!(matches!(refused, Error::NoLog { .. }), "{refused}");
+            assert_matches!(refused, Error::NoLog { .. });
             assert!(refused.to_string().contains("`LogOptions::first_start`"), "{refused}");
         }
     }
@@ -35,8 +37,8 @@ async fn a_missing_group_is_refused() {
     let log = of_node(1).open(&dir).unwrap();
     log.group::<Nodes>(1).await.unwrap();
     log.first_start().group::<Nodes>(3).await.unwrap();
-    assert!(matches!(log.group::<Nodes>(4).await, Err(Error::NoGroup { group: 4 })));
-    assert!(matches!(log.group_blocking::<Nodes>(4), Err(Error::NoGroup { group: 4 })));
+    assert_matches!(log.group::<Nodes>(4).await, Err(Error::NoGroup { group: 4 }));
+    assert_matches!(log.group_blocking::<Nodes>(4), Err(Error::NoGroup { group: 4 }));
     assert_eq!(log.groups(), [1, 2, 3]);
 }
 
@@ -50,7 +52,7 @@ async fn the_option_of_the_underlying_log_declares_a_first_start_too() {
 #[test]
 fn a_new_log_belongs_to_its_node() {
     let dir = tempfile::tempdir().unwrap();
-    assert!(matches!(LogOptions::new().first_start(true).open(&dir), Err(Error::NoNodeId)));
+    assert_matches!(LogOptions::new().first_start(true).open(&dir), Err(Error::NoNodeId));
     drop(of_node(3).first_start(true).open(&dir).unwrap());
     let refused = of_node(2).open(&dir).unwrap_err();
     assert!(refused.to_string().contains("belongs to owner 3"), "{refused}");

@@ -127,7 +127,7 @@ fn members() -> Membership<u64, BasicNode> {
 /// second codec. The files of a killed process are copied from the open log.
 async fn written(closed: bool) -> Files {
     let dir = tempfile::tempdir().unwrap();
-    let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_secs(3600));
+    let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_hours(1));
     let log = LogOptions::new()
         .durable_state_machines(true)
         .first_start(true)

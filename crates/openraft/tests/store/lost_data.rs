@@ -4,6 +4,7 @@
 #[path = "../../../../tests/ways_in/lost_data/ways.rs"]
 mod ways;
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use openraft::storage::RaftLogStorage as _;
@@ -118,8 +119,8 @@ fn restart(disk: &mut SimDisk, rng: &mut Rng) -> Log {
 fn check_refused(mut disk: SimDisk, acknowledged: u64, rng: &mut Rng) {
     for _ in 0..2 {
         let log = restart(&mut disk, rng);
-        assert!(matches!(store(&log), Err(Error::LostData { .. } | Error::NoGroup { .. })));
-        assert!(matches!(log.first_start().group_blocking::<Nodes>(GROUP), Err(Error::LostData { .. })));
+        assert_matches!(store(&log), Err(Error::LostData { .. } | Error::NoGroup { .. }));
+        assert_matches!(log.first_start().group_blocking::<Nodes>(GROUP), Err(Error::LostData { .. }));
         let refused = store(&log.first_start()).unwrap_err().to_string();
         assert!(refused.contains(&format!("--group {GROUP} --restored --yes")), "{refused}");
     }
@@ -128,7 +129,7 @@ fn check_refused(mut disk: SimDisk, acknowledged: u64, rng: &mut Rng) {
     let log = restart(&mut copy, rng);
     if log.groups() == [GROUP] {
         block_on(log.remove_group(GROUP)).unwrap();
-        assert!(matches!(store(&restart(&mut copy, rng).first_start()), Err(Error::LostData { .. })));
+        assert_matches!(store(&restart(&mut copy, rng).first_start()), Err(Error::LostData { .. }));
     }
     assert_eq!(restart(&mut disk, rng).group_log().unmark(|_| true).unwrap(), [GROUP]);
     let log = restart(&mut disk, rng);
@@ -138,7 +139,7 @@ fn check_refused(mut disk: SimDisk, acknowledged: u64, rng: &mut Rng) {
 
 /// Only a declared first start creates the group again.
 fn check_new_group(mut disk: SimDisk, rng: &mut Rng) {
-    assert!(matches!(store(&restart(&mut disk, rng)), Err(Error::NoGroup { .. })));
+    assert_matches!(store(&restart(&mut disk, rng)), Err(Error::NoGroup { .. }));
     let log = restart(&mut disk, rng);
     block_on(store(&log.first_start()).unwrap().save_vote(&Vote::new(1, OTHER))).unwrap();
 }
@@ -153,9 +154,9 @@ fn the_store_refuses_a_group_that_lost_data() {
             // The store sees no messages.
             Way::PeersProof => {}
             Way::EmptyDirectory => {
-                assert!(matches!(open(on(&disk)), Err(Error::NoLog { .. })));
+                assert_matches!(open(on(&disk)), Err(Error::NoLog { .. }));
                 let missing = Log::open(tempfile::tempdir().unwrap().path().join("missing"));
-                assert!(matches!(missing, Err(Error::NoLog { .. })));
+                assert_matches!(missing, Err(Error::NoLog { .. }));
             }
             // openraft does not tell its store the node's id, so this way needs the option.
             Way::OtherDirectory => {

@@ -1,5 +1,6 @@
 //! A migration happens once, and a stale old store is never used again.
 
+use std::assert_matches;
 use std::path::Path;
 
 use openraft::storage::RaftLogStorage as _;
@@ -44,14 +45,14 @@ async fn an_unmounted_volume_is_not_taken_for_a_first_start() {
     let empty = new_log();
     for _ in 0..2 {
         let refused = old.migrate(&empty).await.unwrap_err();
-        assert!(matches!(refused, Error::AlreadyMigrated { group: 7, .. }), "{refused}");
+        assert_matches!(refused, Error::AlreadyMigrated { group: 7, .. });
         drop(empty.group::<Nodes>(7).await.unwrap());
     }
     let last = old.migrate(&log).await.unwrap().get_log_state().await.unwrap().last_log_id;
     assert_eq!(last, Some(id(3, 5, 700)));
 
     log.remove_group(7).await.unwrap();
-    assert!(matches!(old.migrate(&log).await, Err(Error::AlreadyMigrated { .. })));
+    assert_matches!(old.migrate(&log).await, Err(Error::AlreadyMigrated { .. }));
 }
 
 #[tokio::test]
@@ -83,7 +84,7 @@ async fn a_group_that_was_copied_or_created_earlier_gets_its_record() {
             false => drop(log.group::<Nodes>(7).await.unwrap()),
         }
         assert_eq!(read(&mut old.migrate(&log).await.unwrap()).await, read(&mut old.store).await);
-        assert!(matches!(old.migrate(&new_log()).await, Err(Error::AlreadyMigrated { .. })));
+        assert_matches!(old.migrate(&new_log()).await, Err(Error::AlreadyMigrated { .. }));
     }
 }
 
@@ -101,7 +102,7 @@ async fn an_old_store_that_was_used_again_is_refused() {
             false => drop(append(&old.log, &mut old.store, vec![entry(id(3, 5, 700), "")]).await.unwrap()),
         }
         let refused = old.migrate(&log).await.unwrap_err();
-        assert!(matches!(refused, Error::SourceChanged { group: 7 }), "{refused}");
+        assert_matches!(refused, Error::SourceChanged { group: 7 });
     }
 }
 

@@ -40,7 +40,7 @@ impl Cluster {
 /// Writes through the leader, as soon as there is one.
 async fn write<const N: usize>(members: [&Member; N], command: &str) -> u64 {
     let begun = Instant::now();
-    for member in members.iter().cycle().take_while(|_| begun.elapsed() < Duration::from_secs(60)) {
+    for member in members.iter().cycle().take_while(|_| begun.elapsed() < Duration::from_mins(1)) {
         let write = tokio::time::timeout(Duration::from_secs(3), member.client_write(command.into()));
         if let Ok(Ok(done)) = write.await {
             return done.log_id().index;

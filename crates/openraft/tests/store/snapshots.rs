@@ -1,5 +1,6 @@
 //! `durable_snapshots`: after any crash, the log and the stored snapshot together hold every entry.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -132,7 +133,7 @@ async fn a_group_with_the_snapshots_id_is_left_alone() {
     let log = open_log(&SimDisk::new());
     drop(log.group::<Nodes>(1 | 1 << 63).await.unwrap());
     let refused = log.group::<Nodes>(1).await.unwrap().durable_snapshots(StateMachine::default()).await;
-    assert!(matches!(refused, Err(Error::Snapshot { group: 1, .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::Snapshot { group: 1, .. }));
     log.remove_group(1).await.unwrap();
     assert_eq!(log.groups(), [1 | 1 << 63]);
 }

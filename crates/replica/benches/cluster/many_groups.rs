@@ -10,7 +10,7 @@ use crate::server_process::{Server, peer_addresses};
 use crate::usage::{Usage, resident_bytes};
 use crate::{Failure, arguments};
 
-const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
+const GIVE_UP_AFTER: Duration = Duration::from_mins(2);
 
 /// The interval grows with the wait, which adds at most 5 % to a result.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);

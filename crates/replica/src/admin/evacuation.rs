@@ -278,6 +278,8 @@ impl Evacuation {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::admin::cluster::AnsweringHost;
     use crate::admin::overview::PeerOverview;
@@ -358,7 +360,7 @@ mod tests {
     fn a_host_that_did_not_answer_is_called_empty_only_if_it_is_dead() {
         assert_eq!(decision_if_connected_for(0).unwrap(), Next::Done);
         assert_eq!(decision_if_connected_for(FAILURE_DETECTION_TIME.as_secs()).unwrap(), Next::Done);
-        assert!(matches!(decision_if_connected_for(60), Err(EvacuationError::RunningUnasked { host: 2 })));
+        assert_matches!(decision_if_connected_for(60), Err(EvacuationError::RunningUnasked { host: 2 }));
     }
 
     #[test]
@@ -368,8 +370,8 @@ mod tests {
 
     #[test]
     fn a_host_that_may_have_a_replica_is_not_called_empty() {
-        assert!(matches!(decision(&[&[&[1, 2, 3]]]), Err(EvacuationError::StillMember { .. })));
-        assert!(matches!(decision(&[&[&[1, 3], &[]]]), Err(EvacuationError::UnknownMembers { .. })));
-        assert!(matches!(decision(&[&[&[1, 3], &[1, 4]]]), Err(EvacuationError::Unasked { .. })));
+        assert_matches!(decision(&[&[&[1, 2, 3]]]), Err(EvacuationError::StillMember { .. }));
+        assert_matches!(decision(&[&[&[1, 3], &[]]]), Err(EvacuationError::UnknownMembers { .. }));
+        assert_matches!(decision(&[&[&[1, 3], &[1, 4]]]), Err(EvacuationError::Unasked { .. }));
     }
 }

@@ -10,7 +10,7 @@ use crate::wire::cursor::{Cursor, put_u64};
 pub(super) const MAX_REQUEST: u32 = 4096;
 
 /// The longest timeout that a request may name.
-const MAX_CALL_TIMEOUT: Duration = Duration::from_secs(86_400);
+const MAX_CALL_TIMEOUT: Duration = Duration::from_hours(24);
 
 pub(super) const ADMIN_VERSION: u8 = 1;
 const ADMIN_MAGIC: [u8; 8] = *b"seawallA";
@@ -164,7 +164,7 @@ mod tests {
             ("admin-1-replace", AdminCall::Replace { group: 7, old: 3, new: 4 }),
             ("admin-1-introduce", AdminCall::Introduce { member: 4, address: "10.0.0.4:7001".to_owned() }),
         ] {
-            let request = CallRequest::new(call, Duration::from_secs(60));
+            let request = CallRequest::new(call, Duration::from_mins(1));
             let bytes = golden::check(name, &request.encode().unwrap());
             assert_eq!(CallRequest::decode(&bytes).unwrap(), request);
         }

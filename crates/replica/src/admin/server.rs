@@ -23,7 +23,7 @@ const MAX_ADMIN_CONNECTIONS: usize = 128;
 const REQUEST_TIME: Duration = Duration::from_secs(5);
 
 /// The time in which a caller must have read its whole reply.
-const REPLY_TIME: Duration = Duration::from_secs(60);
+const REPLY_TIME: Duration = Duration::from_mins(1);
 
 /// The pause after an error of the listener, such as too many open files.
 const LISTENER_BACKOFF: Duration = Duration::from_millis(100);

@@ -53,7 +53,7 @@ const GROUPS_PER_MILLISECOND: u64 = 32;
 
 /// The bounds of the time between two checks of the files beside the log, which are small.
 const MIN_FILE_SCRUB: Duration = Duration::from_secs(1);
-const MAX_FILE_SCRUB: Duration = Duration::from_secs(60);
+const MAX_FILE_SCRUB: Duration = Duration::from_mins(1);
 
 pub(crate) struct Context {
     /// This member's id.

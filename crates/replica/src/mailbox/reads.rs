@@ -10,7 +10,7 @@ use crate::util::timestamp::Timestamp;
 
 /// The node's timeout for reads and proposals. It is long enough not to matter: the `Replica`
 /// handles enforce the real timeout, on tokio's clock.
-pub(crate) const NO_TIMEOUT: Duration = Duration::from_secs(3600);
+pub(crate) const NO_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Ticks until an unanswered read index request is repeated.
 const RETRY_TICKS: u64 = 5;

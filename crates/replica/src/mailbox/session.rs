@@ -305,6 +305,8 @@ pub(crate) fn cached_outcome(answer: Option<Vec<u8>>, group: u64) -> Outcome {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::context::Context;
 
@@ -404,7 +406,7 @@ mod tests {
             );
         }
         session.snapshot_installed(100, &dedup, 7);
-        assert!(matches!(pending.try_recv().unwrap(), Err(Error::Forgotten { .. })));
+        assert_matches!(pending.try_recv().unwrap(), Err(Error::Forgotten { .. }));
     }
 
     #[test]

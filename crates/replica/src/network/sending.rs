@@ -22,7 +22,7 @@ const CALLEE_DEAD_AFTER: Duration = Duration::from_secs(10);
 
 /// How long a write may make no progress. Keepalives show that a peer which applies
 /// backpressure is alive, so this is much longer than `CALLEE_DEAD_AFTER`.
-const MAX_BACKPRESSURE: Duration = Duration::from_secs(120);
+const MAX_BACKPRESSURE: Duration = Duration::from_mins(2);
 
 struct Sender {
     network: Arc<Network>,

@@ -24,7 +24,7 @@ use crate::wire::stamp::{FrameSender, Stamp};
 
 /// The longest time that a snapshot transfer may make no progress. It is long because the receiver
 /// syncs the snapshot before it answers.
-const STALL: Duration = Duration::from_secs(60);
+const STALL: Duration = Duration::from_mins(1);
 
 /// Raft retries as soon as a failure is reported, so the report is delayed by this much.
 const RETRY_AFTER: Duration = Duration::from_millis(500);

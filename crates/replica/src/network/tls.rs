@@ -33,7 +33,7 @@ use crate::network::transport::Connection;
 pub struct Tls(Arc<RwLock<Arc<TlsConfig>>>);
 
 /// A certificate is about to expire in the last fifth of its lifetime, but no earlier than this.
-const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
+const EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
 
 struct TlsConfig {
     connector: TlsConnector,

@@ -6,5 +6,5 @@ use tokio::time::Instant;
 
 pub(crate) fn after(time: Duration) -> Instant {
     let now = Instant::now();
-    now.checked_add(time).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365))
+    now.checked_add(time).unwrap_or_else(|| now + Duration::from_hours(365 * 24))
 }

@@ -31,7 +31,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_suspend_counts_and_a_clock_that_is_set_back_does_not() {
         let now = Timestamp::now();
-        let hour = Duration::from_secs(3600);
+        let hour = Duration::from_hours(1);
         assert!(now.age() < hour);
         assert!(Timestamp { wall: now.wall - hour, ..now }.age() >= hour);
         assert!(Timestamp { wall: now.wall + hour, ..now }.age() >= hour);

@@ -87,7 +87,7 @@ fn calls_of_a_replica_and_its_host() {
         assert_eq!(leaks.0, [""; 0]);
 
         cluster.mesh.heal();
-        let replica = replica.within(Duration::from_secs(60));
+        let replica = replica.within(Duration::from_mins(1));
         assert_eq!(replica.propose(Note(2, 0)).await.unwrap(), 1);
         replica.transfer_leader(3).await.unwrap();
     });
@@ -120,7 +120,7 @@ fn calls_of_a_stream() {
         assert_eq!(stream.read(0, 100).await.unwrap().len(), 1);
 
         cluster.mesh.heal();
-        let stream = stream.within(Duration::from_secs(60));
+        let stream = stream.within(Duration::from_mins(1));
         assert_eq!(stream.append_once(first, &[b"second"]).await.unwrap(), 1..2);
     });
 }

@@ -19,7 +19,7 @@ const USIZE: [usize; 3] = [0, 1, usize::MAX];
 const TIMES: [Duration; 5] = [
     Duration::ZERO,
     Duration::from_nanos(1),
-    Duration::from_secs(3600),
+    Duration::from_hours(1),
     Duration::from_secs(u64::MAX / 2),
     Duration::MAX,
 ];

@@ -1,5 +1,6 @@
 //! The admin endpoint over loopback TCP. The tests of `seawall cluster` cover its calls.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use seawall::io::sim::SimDisk;
@@ -27,7 +28,7 @@ async fn without_tls_the_endpoint_listens_only_on_loopback() {
         let (log, _syncing) = log(Some(1), &SimDisk::new());
         let options = HostOptions::new().transport(Mesh::default().listen(&address(1))).admin(endpoint);
         let started = options.start(log, [(1, address(1))]).await;
-        assert!(matches!(&started, Err(Error::Invalid { what }) if what.contains("loopback")), "{started:?}");
+        assert_matches!(&started, Err(Error::Invalid { what }) if what.contains("loopback"));
     }
 }
 
@@ -35,7 +36,7 @@ async fn without_tls_the_endpoint_listens_only_on_loopback() {
 async fn with_tls_only_an_admin_certificate_of_the_cluster_is_served() {
     let authority = Authority::new();
     let (client, _host, _syncing) = start(HostOptions::new().tls(authority.tls(1, &authority))).await;
-    assert!(matches!(client.overview().await, Err(AdminError::TlsRequired)));
+    assert_matches!(client.overview().await, Err(AdminError::TlsRequired));
     let with = |tls| client.clone().with_tls(tls);
     for (tls, why) in [
         (authority.tls(2, &authority), "lacks the DNS name `admin`"),
@@ -51,7 +52,7 @@ async fn with_tls_only_an_admin_certificate_of_the_cluster_is_served() {
 
     let (plain, _host, _syncing) = start(HostOptions::new()).await;
     let downgraded = plain.with_tls(authority.named("admin", FOREVER)).overview().await;
-    assert!(matches!(downgraded, Err(AdminError::TlsMissing)));
+    assert_matches!(downgraded, Err(AdminError::TlsMissing));
 }
 
 #[tokio::test]
@@ -76,11 +77,11 @@ async fn bad_requests_are_refused_and_the_endpoint_keeps_serving() {
         AdminCall::Replace { group: 1, old: 2, new: 2 },
         AdminCall::Introduce { member: 9, address: "x".repeat(256) },
     ] {
-        assert!(matches!(client.call::<()>(call, FOREVER).await, Err(AdminError::Refused(_))));
+        assert_matches!(client.call::<()>(call, FOREVER).await, Err(AdminError::Refused(_)));
     }
     assert_eq!(client.overview().await.unwrap().id, 1);
     host.shutdown().await;
-    assert!(matches!(client.overview().await, Err(AdminError::Connection(_))));
+    assert_matches!(client.overview().await, Err(AdminError::Connection(_)));
 }
 
 #[tokio::test]

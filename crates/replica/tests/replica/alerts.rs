@@ -1,5 +1,6 @@
 //! Evaluates the shipped alert rules with `promtool`, on the metrics that hosts export.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::process::Command;
@@ -348,6 +349,6 @@ async fn a_diverged_member_pages() {
     let recorder = recorder();
     let _installed = metrics::set_default_local_recorder(&recorder);
     let cluster = unfit::diverged().await;
-    assert!(matches!(cluster.replica(3).propose(1).await, Err(Error::Diverged { .. })));
+    assert_matches!(cluster.replica(3).propose(1).await, Err(Error::Diverged { .. }));
     assert_firing(&recorder, &["ReplicaDiverged"]);
 }

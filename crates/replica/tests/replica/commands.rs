@@ -1,5 +1,6 @@
 //! Each command is applied once, whatever happens to messages and members.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ async fn every_member_answers_and_reads_what_was_answered() {
         }
     }
     let replica = cluster.replica(2);
-    assert_eq!(replica.read_within(Duration::from_secs(60), |journal| journal.0.len()).await.unwrap(), 3);
+    assert_eq!(replica.read_within(Duration::from_mins(1), |journal| journal.0.len()).await.unwrap(), 3);
     assert_eq!(cluster.journal().await, [1, 2, 3]);
 }
 
@@ -118,7 +119,7 @@ async fn a_command_that_is_tried_again_is_applied_once() {
     let e = cut_off.propose(Note(3, 0)).await.unwrap_err();
     assert!(matches!(e, Error::Unavailable { .. }) && e.had_no_effect(), "{e}");
     cluster.mesh.heal();
-    let again = tokio::time::timeout(Duration::from_secs(60), async {
+    let again = tokio::time::timeout(Duration::from_mins(1), async {
         loop {
             if let Ok(count) = proposal.answer().await {
                 return count;
@@ -215,7 +216,7 @@ async fn a_proposer_evicted_during_a_partition_reads_the_state() {
     cluster.mesh.heal();
     for proposal in [arrived, lost] {
         let e = outcome(proposal).await.unwrap_err();
-        assert!(matches!(e, Error::Forgotten { .. }), "{e}");
+        assert_matches!(e, Error::Forgotten { .. });
     }
     let applied = replica.read(|journal| [1, 2].map(|command| journal.0.contains(&command))).await.unwrap();
     assert_eq!(applied, [true, false]);
@@ -232,7 +233,7 @@ async fn a_host_is_shut_down_while_a_command_has_no_answer() {
     // A signal handler and the end of `main` may both shut the host down.
     tokio::join!(host.clone().shutdown(), host.shutdown());
     let e = waiting.await.unwrap().unwrap_err();
-    assert!(matches!(e, Error::Stopped { .. }), "{e}");
+    assert_matches!(e, Error::Stopped { .. });
     // A retry loop ends too.
     assert!(!replica.propose(Note(2, 0)).await.unwrap_err().is_transient());
     assert!(!replica.read(|_| ()).await.unwrap_err().is_transient());
@@ -249,8 +250,8 @@ async fn a_broken_state_machine_ends_its_replica_only() {
         let other = found(host, 8, [1], Journal::default()).await;
         let e = cluster.replica(1).propose(Note(command, 0)).await.unwrap_err();
         assert!(e.to_string().contains(why), "{e}");
-        assert!(matches!(cluster.replica(1).propose(Note(1, 0)).await, Err(Error::Failed { .. })));
-        assert!(matches!(cluster.replica(1).ended().await, Error::Failed { .. }));
+        assert_matches!(cluster.replica(1).propose(Note(1, 0)).await, Err(Error::Failed { .. }));
+        assert_matches!(cluster.replica(1).ended().await, Error::Failed { .. });
         assert_eq!(other.propose(Note(1, 0)).await.unwrap(), 1);
     }
 }

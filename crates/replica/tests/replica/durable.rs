@@ -1,5 +1,6 @@
 //! A durable state machine is consistent with its log after every crash.
 
+use std::assert_matches;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
@@ -123,9 +124,9 @@ async fn a_failed_transaction_does_not_block_another_group() {
         || Shared { journal: Journal::default(), is_locked: Arc::clone(&is_locked), is_mine: false };
     let broken = found(&host, GROUP, [1], machine()).await;
     let other = found(&host, GROUP + 1, [1], machine()).await;
-    assert!(matches!(broken.propose(Note(u64::MAX, 0)).await, Err(Error::Failed { .. })));
+    assert_matches!(broken.propose(Note(u64::MAX, 0)).await, Err(Error::Failed { .. }));
     assert_eq!(other.propose(Note(1, 0)).await.unwrap(), 1);
-    assert!(matches!(broken.ended().await, Error::Failed { .. }));
+    assert_matches!(broken.ended().await, Error::Failed { .. });
 }
 
 #[tokio::test(start_paused = true)]

@@ -102,7 +102,7 @@ impl Service {
         } else {
             host.open(1, ledger()).await.unwrap()
         };
-        self.members.insert(id, Member { host, replica: replica.within(Duration::from_secs(60)), keys });
+        self.members.insert(id, Member { host, replica: replica.within(Duration::from_mins(1)), keys });
     }
 
     fn log(&self, id: u64) -> RaftLog {
@@ -137,7 +137,7 @@ async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), waiting).await.expect(what);
+    tokio::time::timeout(Duration::from_mins(1), waiting).await.expect(what);
 }
 
 /// Overwrites bytes in the payload of the newest command.

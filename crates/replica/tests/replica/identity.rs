@@ -1,5 +1,6 @@
 //! Member ids, directories and clusters are never mistaken for one another.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -148,7 +149,7 @@ async fn assert_unharmed(cluster: &Cluster) {
     cluster.mesh.disconnect_all();
     sleep(Duration::from_secs(5)).await;
     for leader in 1..=3 {
-        cluster.replica(leader).within(Duration::from_secs(60)).transfer_leader(leader).await.unwrap();
+        cluster.replica(leader).within(Duration::from_mins(1)).transfer_leader(leader).await.unwrap();
         for id in 1..=3 {
             once(cluster.replica(id).clone(), 10 * leader + id).await.unwrap();
             let status = cluster.replica(id).status().await.unwrap();
@@ -316,10 +317,10 @@ async fn a_member_whose_committed_entry_is_contradicted_fails_loudly() {
     cluster.kill(rolled_back, CrashStyle::LoseAll);
     cluster.start(rolled_back, image).await;
     cluster.start(stale, of_stale).await;
-    cluster.replica(stale).within(Duration::from_secs(60)).propose(Note(9, 0)).await.unwrap();
+    cluster.replica(stale).within(Duration::from_mins(1)).propose(Note(9, 0)).await.unwrap();
 
     cluster.start(leader, of_leader).await;
-    let why = timeout(Duration::from_secs(60), cluster.replica(leader).ended()).await.unwrap();
+    let why = timeout(Duration::from_mins(1), cluster.replica(leader).ended()).await.unwrap();
     assert!(
         matches!(why, Error::Failed { .. }) && why.to_string().contains("contradicts the entry committed"),
         "{why}"
@@ -336,7 +337,7 @@ async fn a_recovery_that_the_status_reports_survives_a_power_failure() {
     for is_forgotten in [true, false] {
         let begun = tokio::time::Instant::now();
         while cluster.replica(wiped).status().await.unwrap().node.forgotten.is_some() != is_forgotten {
-            assert!(begun.elapsed() < Duration::from_secs(60));
+            assert!(begun.elapsed() < Duration::from_mins(1));
             sleep(Duration::from_millis(1)).await;
         }
     }
@@ -411,5 +412,5 @@ async fn start_two_emptied_founders(connect_time: Duration) {
     }
     assert!(!cluster.servers[&2].host.init(GROUP, 1..=3).await.unwrap());
     let refused = cluster.replica(2).within(Duration::from_secs(30)).propose(Note(2, 0)).await;
-    assert!(matches!(refused, Err(Error::Unavailable { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::Unavailable { .. }));
 }

@@ -1,5 +1,6 @@
 //! Founding with `Host::init` and `Partitions::init_new`.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,8 +99,8 @@ async fn init_names_the_host_that_is_in_its_way() {
     let mut cluster = planned(2);
     cluster.start(1, SimDisk::new()).await;
     let host = cluster.servers[&1].host.clone();
-    assert!(matches!(host.init(GROUP, []).await, Err(Error::Invalid { .. })));
-    assert!(matches!(host.init(GROUP, [1, 9]).await, Err(Error::Invalid { .. })));
+    assert_matches!(host.init(GROUP, []).await, Err(Error::Invalid { .. }));
+    assert_matches!(host.init(GROUP, [1, 9]).await, Err(Error::Invalid { .. }));
     let _other = host_among(&cluster.mesh, 2, &SimDisk::new(), HostOptions::new(), &cluster.addresses).await;
     let refused = host.init(GROUP, [1, 2]).await.unwrap_err();
     assert!(
@@ -312,7 +313,7 @@ async fn a_new_partition_is_founded_while_a_minority_is_down() {
             hosts.push(partitioned(&cluster, id, &SimDisk::new()).await);
         }
         let [first, second] = [&hosts[0].1, &hosts[1].1];
-        assert!(matches!(first.init_new(GROUP - 1, 1..=3).await, Err(Error::Invalid { .. })));
+        assert_matches!(first.init_new(GROUP - 1, 1..=3).await, Err(Error::Invalid { .. }));
         let refused = first.init_new(GROUP + 1, [hosts[0].0.id(), down, 4]).await.unwrap_err();
         assert!(refused.had_no_effect() && first.get(GROUP + 1).is_none(), "{refused}");
 

@@ -1,6 +1,7 @@
 //! Replicas of a history that their group has left: `Partitions` keeps them, and they do not harm
 //! the members of another history.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
@@ -226,7 +227,7 @@ async fn a_recorded_removal_deletes_a_replica_only_with_proof() {
         let ended = timeout(LONG, cluster.replica(2).ended()).await.unwrap();
         match is_left_behind {
             true => assert_eq!(cluster.replica(2).failure(), Some(FailureReason::OtherHistory), "{ended}"),
-            false => assert!(matches!(ended, Error::Removed { .. }), "{ended}"),
+            false => assert_matches!(ended, Error::Removed { .. }),
         }
         sleep(LONG).await;
         let second = cluster.kill(2, CrashStyle::KeepAll);

@@ -1,5 +1,6 @@
 //! A host finds the groups that it does not run.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
@@ -36,7 +37,7 @@ async fn a_group_without_a_leader_is_found_and_one_that_does_not_exist_is_not() 
     let cluster = Cluster::of_three(2).await;
     let (first, second) = others(cluster.settle().await);
     let (outsider, _syncing) = host(&cluster.mesh, 5, &SimDisk::new()).await;
-    assert!(matches!(outsider.locate(GROUP + 1).await, Err(Error::Unavailable { .. })));
+    assert_matches!(outsider.locate(GROUP + 1).await, Err(Error::Unavailable { .. }));
 
     cluster.mesh.cut(&address(first));
     cluster.mesh.cut(&address(second));

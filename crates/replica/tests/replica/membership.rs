@@ -1,5 +1,6 @@
 //! Membership changes, leader transfers, addresses, restarts and catching up.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
@@ -24,7 +25,7 @@ async fn a_member_is_added_promoted_and_removed() {
     let asked = cluster.replica(3).clone();
     let mut view = cluster.replica(4).watch();
     asked.add_learner(4).await.unwrap();
-    timeout(Duration::from_secs(60), view.wait_for(|view| view.learners == [4])).await.unwrap().unwrap();
+    timeout(Duration::from_mins(1), view.wait_for(|view| view.learners == [4])).await.unwrap().unwrap();
     assert_eq!(cluster.replica(4).read(|journal| journal.0.len()).await.unwrap(), 10);
     assert_eq!(cluster.replica(4).propose(Note(10, 0)).await.unwrap(), 1);
     asked.promote(4).await.unwrap();
@@ -37,7 +38,7 @@ async fn a_member_is_added_promoted_and_removed() {
     let mut gone = asked.watch();
     gone.wait_for(|view| view.voters == [1, 2, 3]).await.unwrap();
     sleep(Duration::from_secs(2)).await;
-    assert!(matches!(cluster.replica(4).propose(Note(11, 0)).await, Err(Error::Removed { .. })));
+    assert_matches!(cluster.replica(4).propose(Note(11, 0)).await, Err(Error::Removed { .. }));
     let e = asked.promote(5).await.unwrap_err();
     assert!(matches!(e, Error::Refused { .. }) && !e.is_transient(), "{e}");
     assert_eq!(cluster.replica(1).propose(Note(12, 0)).await.unwrap(), 1);
@@ -54,8 +55,8 @@ async fn a_removed_member_is_added_again() {
     for round in 1..4 {
         asked.remove(other).await.unwrap();
         let server = cluster.servers.get_mut(&other).unwrap();
-        let why = timeout(Duration::from_secs(60), server.replica.ended()).await.unwrap();
-        assert!(matches!(why, Error::Removed { .. }), "{why}");
+        let why = timeout(Duration::from_mins(1), server.replica.ended()).await.unwrap();
+        assert_matches!(why, Error::Removed { .. });
         server.replica = server.host.open(GROUP, Journal::default()).await.unwrap();
         asked.add_learner(other).await.unwrap();
         asked.promote(other).await.unwrap();
@@ -73,8 +74,8 @@ async fn a_member_that_was_away_when_it_was_removed_learns_of_it() {
     cluster.mesh.cut(&address(away));
     cluster.replica(leader).remove(away).await.unwrap();
     cluster.mesh.heal();
-    let why = timeout(Duration::from_secs(60), cluster.replica(away).ended()).await.unwrap();
-    assert!(matches!(why, Error::Removed { .. }), "{why}");
+    let why = timeout(Duration::from_mins(1), cluster.replica(away).ended()).await.unwrap();
+    assert_matches!(why, Error::Removed { .. });
 }
 
 /// Snapshots are saved, the log is compacted, and a member that was away gets one.
@@ -98,8 +99,8 @@ async fn a_leader_hands_over_when_its_host_shuts_down() {
     cluster.replica(leader).propose(Note(1, 0)).await.unwrap();
     let Server { host: stopping, replica, syncing: _syncing, .. } = cluster.servers.remove(&leader).unwrap();
     timeout(Duration::from_secs(5), stopping.shutdown()).await.unwrap();
-    assert!(matches!(replica.propose(Note(2, 0)).await, Err(Error::Stopped { .. })));
-    assert!(matches!(replica.ended().await, Error::Stopped { .. }));
+    assert_matches!(replica.propose(Note(2, 0)).await, Err(Error::Stopped { .. }));
+    assert_matches!(replica.ended().await, Error::Stopped { .. });
     // There is a new leader before any election timeout.
     timeout(Duration::from_millis(500), cluster.leader()).await.unwrap();
     assert_eq!(cluster.replica(1 + leader % 3).propose(Note(2, 0)).await.unwrap(), 1);
@@ -158,7 +159,7 @@ async fn a_call_is_not_answered_from_before_an_undecided_change() {
         cluster.mesh.set_latency(&address(follower), Duration::from_millis(150));
     }
     let e = cluster.replica(leader).within(Duration::from_millis(100)).remove(second).await.unwrap_err();
-    assert!(matches!(e, Error::Undecided { .. }), "{e}");
+    assert_matches!(e, Error::Undecided { .. });
     let e = cluster.replica(leader).promote(second).await.unwrap_err();
     assert!(e.to_string().contains("is not in the group"), "{e}");
 }
@@ -169,7 +170,7 @@ async fn a_deposed_leader_does_not_confirm_its_old_membership() {
     let leader = cluster.settle().await;
     cluster.mesh.cut(&address(leader));
     let e = cluster.replica(leader).promote(others(leader).0).await.unwrap_err();
-    assert!(matches!(e, Error::Undecided { .. }), "{e}");
+    assert_matches!(e, Error::Undecided { .. });
 }
 
 #[tokio::test(start_paused = true)]
@@ -264,7 +265,7 @@ async fn a_large_command_crosses_a_slow_link_without_an_election() {
     cluster.mesh.throttle(16_000);
     cluster.mesh.set_connect_time(Duration::from_secs(6));
     let cluster = cluster.with_three().await;
-    let follower = cluster.replica(others(cluster.settle().await).0).within(Duration::from_secs(60));
+    let follower = cluster.replica(others(cluster.settle().await).0).within(Duration::from_mins(1));
     let term = follower.status().await.unwrap().node.term;
     assert_eq!(follower.propose(Note(1, 210_000)).await.unwrap(), 1);
     assert_eq!(follower.status().await.unwrap().node.term, term);
@@ -279,7 +280,7 @@ async fn a_group_is_stopped_restarted_and_deleted_on_a_running_host() {
     once(cluster.replica(leader).clone(), 1).await.unwrap();
 
     host.stop_group(GROUP).await;
-    assert!(matches!(cluster.replica(leader).propose(Note(2, 0)).await, Err(Error::Stopped { .. })));
+    assert_matches!(cluster.replica(leader).propose(Note(2, 0)).await, Err(Error::Stopped { .. }));
     timeout(
         Duration::from_millis(500),
         status_when(cluster.replica(others(leader).0), |s| s.leader.is_some_and(|id| id != leader)),
@@ -292,7 +293,7 @@ async fn a_group_is_stopped_restarted_and_deleted_on_a_running_host() {
     for server in cluster.servers.values() {
         server.host.delete_group(GROUP).await.unwrap();
     }
-    assert!(matches!(host.delete_group(GROUP).await, Err(Error::Invalid { .. })));
+    assert_matches!(host.delete_group(GROUP).await, Err(Error::Invalid { .. }));
     cluster.found_again(1..=3).await;
     once(cluster.replica(1).clone(), 3).await.unwrap();
     assert_eq!(cluster.journal().await, [3]);

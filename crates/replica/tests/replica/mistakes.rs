@@ -1,5 +1,6 @@
 //! The table of operators' mistakes in `docs/reference/identity.md`.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -219,7 +220,7 @@ async fn a_member_learns_of_its_removal_after_a_compaction() {
     cluster.restart(2).await;
     cluster.start(3, disk).await;
     let why = timeout(SOON, cluster.replica(3).ended()).await;
-    assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
+    assert_matches!(why, Ok(Error::Removed { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -317,7 +318,7 @@ async fn such_a_founder_that_was_removed_since_its_backup_does_not_lead() {
     cluster.replica(2).within(SOON).remove(1).await.unwrap();
     cluster.start(1, backup).await;
     let answer = cluster.replica(1).propose(Note(2, 0)).await;
-    assert!(matches!(answer, Err(Error::Removed { .. })), "{answer:?}");
+    assert_matches!(answer, Err(Error::Removed { .. }));
     sleep(SOON).await;
     let disk = cluster.kill(1, CrashStyle::LoseAll);
     cluster.start(1, disk).await;
@@ -351,7 +352,7 @@ async fn a_removed_founder_that_meets_its_group_late_never_leads() {
         // An empty replica does not know that it has been a member, and waits to be added.
         if is_restored {
             let why = timeout(3 * SOON, cluster.replica(1).ended()).await;
-            assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
+            assert_matches!(why, Ok(Error::Removed { .. }));
         } else {
             assert_waits(&cluster, 1).await;
         }
@@ -409,7 +410,7 @@ async fn a_restored_only_voter_tells_a_member_that_it_has_removed() {
     cluster.restart(1).await;
     cluster.start(2, disk).await;
     let why = timeout(SOON, cluster.replica(2).ended()).await;
-    assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
+    assert_matches!(why, Ok(Error::Removed { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -498,7 +499,7 @@ async fn a_member_learns_of_its_removal_although_all_its_peers_have_left() {
     }
     cluster.start(3, disk).await;
     let why = timeout(SOON, cluster.replica(3).ended()).await;
-    assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
+    assert_matches!(why, Ok(Error::Removed { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -632,7 +633,7 @@ async fn a_group_that_is_joined_during_its_deletion_is_either_stopped_or_whole()
         deleted.unwrap();
         let mut replica = joined.unwrap();
         if let Err(e) = replica.within(SOON).read(|_| ()).await {
-            assert!(matches!(e, Error::Stopped { .. }), "{e}");
+            assert_matches!(e, Error::Stopped { .. });
             replica = host.open(GROUP, Journal::default()).await.unwrap();
         }
         cluster.servers.get_mut(&3).unwrap().replica = replica;

@@ -1,5 +1,6 @@
 //! A database with snapshots on demand: no file is kept, and members still catch up.
 
+use std::assert_matches;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,7 +97,7 @@ impl Durable for Database {
 pub type Databases = crate::cluster::Cluster<Database>;
 
 fn options(is_on_demand: bool) -> HostOptions {
-    HostOptions::new().snapshot_every(10).snapshots_on_demand(is_on_demand).timeout(Duration::from_secs(60))
+    HostOptions::new().snapshot_every(10).snapshots_on_demand(is_on_demand).timeout(Duration::from_mins(1))
 }
 
 impl Databases {
@@ -341,5 +342,5 @@ async fn a_database_without_a_view_is_refused() {
     let database = Database { lacks_view: true, ..Database::default() };
     let mut alone = Databases::empty(3, |_| options(true));
     let refused = alone.start_with(1, SimDisk::new(), database).await;
-    assert!(matches!(refused, Err(Error::Failed { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::Failed { .. }));
 }

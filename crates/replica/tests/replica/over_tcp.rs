@@ -23,7 +23,7 @@ async fn a_group_over_tcp_survives_a_restart() {
             .open(dir.path().join(id.to_string()))
             .unwrap();
         // The three share a disk, and a slow one delays elections.
-        let options = HostOptions::new().timeout(Duration::from_secs(60));
+        let options = HostOptions::new().timeout(Duration::from_mins(1));
         options.start(log, addresses.clone()).await.unwrap()
     };
     let mut hosts = Vec::new();

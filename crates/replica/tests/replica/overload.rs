@@ -134,7 +134,7 @@ fn slow() -> [Slow; 3] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn excess_commands_are_refused_without_effect_and_every_member_is_served() {
-    let (_cluster, replicas) = start(slow(), Duration::from_secs(120)).await;
+    let (_cluster, replicas) = start(slow(), Duration::from_mins(2)).await;
     let counts = flood(&replicas, 3).await;
     assert!(counts.iter().all(|at| at.answered > 0 && at.refused > 0 && at.undecided == 0), "{counts:?}");
     let answered: u64 = counts.iter().map(|at| at.answered).sum();
@@ -143,7 +143,7 @@ async fn excess_commands_are_refused_without_effect_and_every_member_is_served()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_wait_for_their_answers_within_the_timeout_are_not_refused() {
-    let options = HostOptions::new().timeout(Duration::from_secs(60));
+    let options = HostOptions::new().timeout(Duration::from_mins(1));
     let (host, _syncing) = host_with(&Mesh::default(), 1, &SimDisk::new(), options).await;
     let machine = Slow { cost: Duration::from_millis(40), ..Slow::default() };
     let replica = found(&host, GROUP, [1], machine).await;
@@ -183,7 +183,7 @@ async fn five_times_the_capacity_for_a_minute() {
         }
         let (count, busy) = work().await;
         let capacity = (count - earlier.0) as f64 / (busy - earlier.1).as_secs_f64();
-        let drained = started.elapsed() - Duration::from_secs(60);
+        let drained = started.elapsed() - Duration::from_mins(1);
         let share = counts.iter().map(|at| at.answered).sum::<u64>() as f64
             / (capacity * started.elapsed().as_secs_f64());
         println!(
@@ -201,7 +201,7 @@ async fn five_times_the_capacity_for_a_minute() {
 async fn a_member_that_is_slow_to_apply_says_so_and_is_not_the_next_leader() {
     let machines = slow().map(|machine| Slow { is_durable: true, ..machine });
     let blockers = machines.each_ref().map(|machine| Unblock(Arc::clone(&machine.is_blocked)));
-    let (cluster, replicas) = start(machines, Duration::from_secs(120)).await;
+    let (cluster, replicas) = start(machines, Duration::from_mins(2)).await;
     // Without a reason against it, member 2 would succeed member 1.
     replicas[0].transfer_leader(1).await.unwrap();
     blockers[1].0.store(true, Ordering::Relaxed);

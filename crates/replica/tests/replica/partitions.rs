@@ -1,5 +1,6 @@
 //! Calls for a whole host: partitions that follow their membership, and changes of several steps.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
@@ -15,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::cluster::{Cluster, Journal, Note, POISON, Syncing, address, found, host, log, once, status_says};
 use crate::mesh::Mesh;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Records its calls, and cannot open group 13.
 #[derive(Clone, Default)]
@@ -304,11 +305,11 @@ async fn a_mistaken_change_costs_no_voter() {
     assert!(e.to_string().contains("member 5 has not received any entry") && tried == 16, "{e}, {tried}");
     let e = host.replace_member(3, 2, PATIENCE, drop).await.unwrap_err();
     assert!(e.to_string().contains("both vote already"), "{e}");
-    assert!(matches!(host.replace_member(3, 3, PATIENCE, drop).await, Err(Error::Invalid { .. })));
+    assert_matches!(host.replace_member(3, 3, PATIENCE, drop).await, Err(Error::Invalid { .. }));
     let replica = service.replica(1, 20).await;
-    assert!(matches!(replica.set_members([], [1]).await, Err(Error::Invalid { .. })));
-    assert!(matches!(replica.set_members([1, 2], [3]).await, Err(Error::Refused { .. })));
-    assert!(matches!(replica.set_members([1, 2, 9], []).await, Err(Error::Refused { .. })));
+    assert_matches!(replica.set_members([], [1]).await, Err(Error::Invalid { .. }));
+    assert_matches!(replica.set_members([1, 2], [3]).await, Err(Error::Refused { .. }));
+    assert_matches!(replica.set_members([1, 2, 9], []).await, Err(Error::Refused { .. }));
     // A member that is there already takes the place of the learners that were left behind.
     host.replace_member(5, 1, PATIENCE, drop).await.unwrap();
     sleep(Duration::from_secs(1)).await;
@@ -328,17 +329,17 @@ async fn replicas_that_do_not_run_are_listed_with_the_reason() {
     host.stop_group(15).await;
     let replicas = host.replicas();
     assert_eq!(replicas[&12].as_ref().unwrap().voters, [1, 2, 3]);
-    assert!(matches!(&replicas[&13], Err(Error::Failed { why, .. }) if why.contains("unlucky")));
-    assert!(matches!(replicas[&14], Err(Error::Failed { .. })));
-    assert!(matches!(replicas[&15], Err(Error::Stopped { .. })));
+    assert_matches!(&replicas[&13], Err(Error::Failed { why, .. }) if why.contains("unlucky"));
+    assert_matches!(replicas[&14], Err(Error::Failed { .. }));
+    assert_matches!(replicas[&15], Err(Error::Stopped { .. }));
     partitions.delete(13).await.unwrap();
     assert_eq!(service.groups(1), [12, 14, 15]);
 
-    assert!(matches!(partitions.init_new(100, [1]).await, Err(Error::Invalid { .. })));
+    assert_matches!(partitions.init_new(100, [1]).await, Err(Error::Invalid { .. }));
     found(host, 200, [1], Journal::default()).await;
     for groups in [99..101, 150..250, 300..300] {
         let started = Partitions::start(host, groups, |_| Journal::default()).await;
-        assert!(matches!(started, Err(Error::Invalid { .. })));
+        assert_matches!(started, Err(Error::Invalid { .. }));
     }
 }
 
@@ -358,13 +359,13 @@ async fn a_wait_ends_with_the_change_or_with_the_replica() {
             .await;
         (first, checks, replica.wait_for(|_| None::<()>).await)
     });
-    sleep(Duration::from_secs(600)).await;
+    sleep(Duration::from_mins(10)).await;
     once(cluster.replica(1).clone(), 42).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     cluster.servers[&2].host.clone().shutdown().await;
     let (first, checks, second) = waiting.await.unwrap();
     assert!(first.unwrap() == 42 && checks < 20, "{checks}");
-    assert!(matches!(second, Err(Error::Stopped { .. })));
+    assert_matches!(second, Err(Error::Stopped { .. }));
 }
 
 /// Leaves host 3 as a crash does between applying its removal from group 1 and recording that.
@@ -386,7 +387,7 @@ async fn a_replica_that_has_applied_its_removal_before_a_crash_is_deleted() {
     let disk = crash_after_removal(&mut service).await;
     let stopped = [1, 2].map(|id| (id, service.kill(id)));
     service.start(3, disk).await;
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
     assert_eq!(service.groups(3), [1], "only a majority can confirm the removal");
     for (id, disk) in stopped {
         service.start(id, disk).await;
@@ -401,7 +402,7 @@ async fn a_replica_whose_member_was_added_again_meanwhile_is_kept() {
     let disk = crash_after_removal(&mut service).await;
     service.replica(1, 1).await.set_members([1, 2, 4], [3]).await.unwrap();
     service.start(3, disk).await;
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
     assert_eq!(service.journal(3, 1).await, [1]);
     assert_eq!(*service.factories[&3].0.lock(), ["open 1", "open 1"]);
 }
@@ -425,7 +426,7 @@ async fn a_failed_replica_is_deleted_once_it_has_been_moved_away() {
     sleep(Duration::from_secs(5)).await;
     let counter = counters[&1].get(200).unwrap().within(PATIENCE);
     counter.propose(5).await.unwrap();
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
     let replicas = service.nodes[&3].host.replicas();
     assert!([13, 200].iter().all(|group| matches!(replicas[group], Err(Error::Failed { .. }))));
 

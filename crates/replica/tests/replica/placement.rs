@@ -1,5 +1,6 @@
 //! Hosts with many groups: where the leaders are, how snapshots queue, and how long the log gets.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -146,7 +147,7 @@ async fn leaders_stay_where_a_program_has_put_them_or_if_balancing_is_off() {
 async fn the_preferred_leader_leads_whenever_it_can() {
     let mut hosts = Hosts::new(1, || HostOptions::new().snapshot_every(2)).await;
     let refused = hosts.replica(1, 1).prefer_leader(Some(4)).await;
-    assert!(matches!(refused, Err(Error::Refused { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::Refused { .. }));
     hosts.replica(1, 1).transfer_leader(1).await.unwrap();
     hosts.replica(1, 1).prefer_leader(Some(3)).await.unwrap();
     for command in 0..5 {
@@ -212,10 +213,7 @@ async fn a_drained_host_leads_nothing_while_another_can() {
     hosts.host(1).drain().await.unwrap();
     assert_eq!(hosts.leaders()[0], 0);
     let why = hosts.replica(2, 3).transfer_leader(1).await.unwrap_err();
-    assert!(
-        matches!(&why, seawall_replica::Error::Refused { why, .. } if why.contains("is drained")),
-        "{why}"
-    );
+    assert_matches!(&why, seawall_replica::Error::Refused { why, .. } if why.contains("is drained"));
     hosts.restart(1).await;
     assert!(hosts.host(1).is_drained());
     sleep(HALF_A_MINUTE).await;

@@ -1,5 +1,6 @@
 //! Without TLS, a host listens only where no other machine can reach it.
 
+use std::assert_matches;
 use std::io;
 
 use seawall::io::sim::SimDisk;
@@ -61,7 +62,7 @@ impl Transport for Undeclared {
 #[tokio::test]
 async fn a_transport_of_unknown_reach_needs_tls_or_a_declaration() {
     let refused = start(HostOptions::new().transport(Undeclared), "127.0.0.1:0").await;
-    assert!(matches!(refused, Err(Error::UntrustedNetwork { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::UntrustedNetwork { .. }));
     for options in [with_tls(), HostOptions::new().trust_network(true)] {
         start(options.transport(Undeclared), "127.0.0.1:0").await.unwrap();
     }

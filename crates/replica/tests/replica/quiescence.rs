@@ -1,5 +1,6 @@
 //! Idle groups go quiescent, and wake whenever an active group would have reacted.
 
+use std::assert_matches;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,7 +120,7 @@ async fn an_isolated_leader_steps_down_and_serves_no_stale_read() {
     cluster.mesh.cut(&address(leader));
     once(cluster.replica(others(leader).0).clone(), 1).await.unwrap();
     let read = cluster.replica(leader).within(TICK).read(|_| ()).await;
-    assert!(matches!(read, Err(Error::Unavailable { .. })), "{read:?}");
+    assert_matches!(read, Err(Error::Unavailable { .. }));
     cluster.mesh.heal();
     let leader = {
         status_when(cluster.replica(leader), |status| status.leader.is_some_and(|id| id != leader)).await;
@@ -205,7 +206,7 @@ async fn a_disk_that_hangs_in_one_group_ends_the_leadership_of_all() {
         let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
         let wal = Options::new().segment_size(1 << 20).slow_sync(TICK);
         let log = RaftOptions::new().create_by_default().node_id(id).wal(wal).open_on(disk).unwrap();
-        let options = HostOptions::new().tick(TICK / 4).timeout(Duration::from_secs(60));
+        let options = HostOptions::new().tick(TICK / 4).timeout(Duration::from_mins(1));
         let host = options.transport(mesh.listen(&address(id))).start(log, addresses.clone()).await.unwrap();
         let mut replicas = Vec::new();
         for group in 1..=4 {
@@ -227,7 +228,7 @@ async fn a_disk_that_hangs_in_one_group_ends_the_leadership_of_all() {
     for replica in &members[1] {
         let mut view = replica.watch();
         let replaced = view.wait_for(|view| view.leader.is_some_and(|id| id != 1));
-        leaders.push(tokio::time::timeout(Duration::from_secs(60), replaced).await.is_ok());
+        leaders.push(tokio::time::timeout(Duration::from_mins(1), replaced).await.is_ok());
     }
     // Closing the log would wait for the disk, so open the gate before any assertion fails.
     gates[0].open();
@@ -243,7 +244,7 @@ async fn a_disk_that_hangs_while_a_snapshot_is_sent_ends_the_leadership() {
         let wal = Options::new().segment_size(1 << 20).slow_sync(TICK);
         let log = RaftOptions::new().create_by_default().node_id(id).wal(wal).open_on(disk).unwrap();
         let options = HostOptions::new().tick(TICK / 4).snapshot_every(5).retained_bytes(0);
-        let options = options.timeout(Duration::from_secs(60)).transport(mesh.listen(&address(id)));
+        let options = options.timeout(Duration::from_mins(1)).transport(mesh.listen(&address(id)));
         let host = options.start(log, [1, 2, 3].map(|id| (id, address(id)))).await.unwrap();
         let replica = host.open(1, Journal::default()).await.unwrap();
         if id == 3 {

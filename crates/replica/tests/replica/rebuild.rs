@@ -285,7 +285,7 @@ async fn a_log_on_a_real_disk_is_rebuilt_although_it_must_not_be_created() {
     let start = async |is_first| {
         let log =
             log_options(Some(3)).first_start(is_first).wal(seawall::Options::new().segment_size(256 << 10));
-        let options = HostOptions::new().timeout(Duration::from_secs(60)).snapshot_every(2);
+        let options = HostOptions::new().timeout(Duration::from_mins(1)).snapshot_every(2);
         let options = options.transport(cluster.mesh.listen(&cluster.addresses[2].1));
         options.start_in(dir.path(), log, cluster.addresses.clone()).await.unwrap()
     };
@@ -661,7 +661,7 @@ async fn an_io_error_that_is_no_bad_sector_sets_nothing_aside() {
 async fn a_leader_whose_snapshot_directory_is_removed_still_brings_a_follower_up_to_date() {
     let mut cluster = Cluster::new(5, |_| HostOptions::new());
     let dir = tempfile::tempdir().unwrap();
-    let options = HostOptions::new().timeout(Duration::from_secs(60)).snapshot_every(2).retained_bytes(0);
+    let options = HostOptions::new().timeout(Duration::from_mins(1)).snapshot_every(2).retained_bytes(0);
     let options = options.transport(cluster.mesh.listen(&cluster.addresses[0].1));
     let log = log_options(Some(1)).wal(seawall::Options::new().segment_size(256 << 10));
     let host = options.start_in(dir.path(), log, cluster.addresses.clone()).await.unwrap();
@@ -676,7 +676,7 @@ async fn a_leader_whose_snapshot_directory_is_removed_still_brings_a_follower_up
     cluster.start(2, SimDisk::new()).await;
     leader.add_learner(2).await.unwrap();
     assert_eq!(
-        cluster.replica(2).within(Duration::from_secs(60)).read(Journal::clone).await.unwrap().0,
+        cluster.replica(2).within(Duration::from_mins(1)).read(Journal::clone).await.unwrap().0,
         [0, 1, 2, 3]
     );
     assert!(dir.path().join("snapshots").read_dir().unwrap().count() > 0);

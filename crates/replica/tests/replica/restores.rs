@@ -1,5 +1,6 @@
 //! Backups, copies and forced recoveries.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -209,7 +210,7 @@ async fn files_that_are_put_back_serve_no_stale_read() {
 
     let single = Single::start(&dir).await;
     let read = single.replica.within(LONG).read(Journal::clone).await;
-    assert!(matches!(read, Err(Error::Unavailable { .. })), "{read:?}");
+    assert_matches!(read, Err(Error::Unavailable { .. }));
     assert!(single.replica.status().await.unwrap().awaits_recovery);
     single.stop().await;
 }

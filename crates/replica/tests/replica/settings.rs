@@ -1,5 +1,6 @@
 //! Options of a host.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use seawall::io::sim::SimDisk;
@@ -52,7 +53,7 @@ async fn snapshots_are_saved_at_the_configured_interval() {
     let joining = second.0.open(GROUP, Journal::default()).await.unwrap();
     replica.add_learner(2).await.unwrap();
     let learned = joining.read(|journal| journal.0.len());
-    assert_eq!(timeout(Duration::from_secs(60), learned).await.unwrap().unwrap(), 270);
+    assert_eq!(timeout(Duration::from_mins(1), learned).await.unwrap().unwrap(), 270);
     assert_eq!(joining.status().await.unwrap().snapshots_received, 1);
     assert_eq!(replica.status().await.unwrap().snapshots_received, 0);
 }
@@ -69,6 +70,6 @@ async fn invalid_options_are_refused() {
     ] {
         let (log, _syncing) = log(Some(1), &SimDisk::new());
         let refused = options.transport(Mesh::default().listen("a")).start(log, ADDRESSES).await;
-        assert!(matches!(refused, Err(Error::Invalid { .. })), "{refused:?}");
+        assert_matches!(refused, Err(Error::Invalid { .. }));
     }
 }

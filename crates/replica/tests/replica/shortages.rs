@@ -1,5 +1,6 @@
 //! Disks that are nearly full, and descriptors or memory that run out for a while.
 
+use std::assert_matches;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -305,7 +306,7 @@ async fn a_partition_whose_database_has_met_a_shortage_is_started_again() {
     replica.propose(1).await.unwrap();
 
     database.lacks_memory.store(true, Ordering::Relaxed);
-    assert!(matches!(replica.propose(2).await, Err(Error::Failed { .. })));
+    assert_matches!(replica.propose(2).await, Err(Error::Failed { .. }));
     sleep(Duration::from_secs(15)).await;
     assert_eq!(first.failure(7), Some(FailureReason::Shortage));
     database.lacks_memory.store(false, Ordering::Relaxed);
@@ -336,7 +337,7 @@ async fn the_status_of_a_full_disk_names_enough_space() {
     while cluster.replica(1).propose(Note(1, MESSAGE)).await.is_ok() {}
 
     let call = AdminCall::Overview { first_group: 0 };
-    let overview = call_directly(&cluster.servers[&1].host, call, Duration::from_secs(60)).await.unwrap();
+    let overview = call_directly(&cluster.servers[&1].host, call, Duration::from_mins(1)).await.unwrap();
     let overview = serde_json::from_value(overview).unwrap();
     let host = AnsweringHost { client: AdminClient::new("unused"), overview };
     let problems = summarize(&ClusterView::merge(vec![host], Vec::new()).unwrap(), None).problems;

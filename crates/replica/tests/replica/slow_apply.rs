@@ -38,7 +38,7 @@ async fn runs_inline(replica: &Replica<Sleeper>, commands: u32) -> bool {
 async fn a_slow_group_causes_no_election_in_another() {
     let cluster = Cluster::of_three(1).await;
     let leader = cluster.settle().await;
-    let slow = found_on(cluster.hosts(), 1, 1..=3, |_| sleeper()).await[0].within(Duration::from_secs(60));
+    let slow = found_on(cluster.hosts(), 1, 1..=3, |_| sleeper()).await[0].within(Duration::from_mins(1));
     let term = cluster.replica(leader).status().await.unwrap().node.term;
     let mut sleeping = std::pin::pin!(slow.propose(2500));
     let mut answered = 0;
@@ -59,8 +59,8 @@ async fn a_slow_group_causes_no_election_in_another() {
 async fn one_slow_command_takes_all_groups_off_the_runtime() {
     let options = HostOptions::new().tick(Duration::from_secs(2));
     let (host, _syncing) = host_with(&Mesh::default(), 1, &SimDisk::new(), options).await;
-    let first = found(&host, 1, [1], sleeper()).await.within(Duration::from_secs(60));
-    let second = found(&host, 2, [1], sleeper()).await.within(Duration::from_secs(60));
+    let first = found(&host, 1, [1], sleeper()).await.within(Duration::from_mins(1));
+    let second = found(&host, 2, [1], sleeper()).await.within(Duration::from_mins(1));
     assert!(!runs_inline(&first, 16).await, "a new state machine has yet to show that it is fast");
     assert!(runs_inline(&first, 100).await && runs_inline(&second, 100).await);
     first.propose(1100).await.unwrap();
@@ -74,7 +74,7 @@ async fn shorter_commands_of_many_groups_are_taken_off_the_runtime() {
     let (host, _syncing) = host_with(&Mesh::default(), 1, &SimDisk::new(), options).await;
     let mut creations = JoinSet::new();
     for group in 1..=20 {
-        let replica = found(&host, group, [1], sleeper()).await.within(Duration::from_secs(60));
+        let replica = found(&host, group, [1], sleeper()).await.within(Duration::from_mins(1));
         creations.spawn(async move {
             assert!(runs_inline(&replica, 100).await);
             replica

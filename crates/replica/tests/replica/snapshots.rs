@@ -3,6 +3,7 @@
 //! These tests run in real time, because paused time does not advance while a write is blocked.
 //! Each group starts with one voter, so that no election can interfere.
 
+use std::assert_matches;
 use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::sync::Arc;
@@ -96,7 +97,7 @@ struct Member {
 }
 
 fn options(snapshot_every: u64) -> HostOptions {
-    HostOptions::new().tick(TICK).timeout(Duration::from_secs(60)).snapshot_every(snapshot_every)
+    HostOptions::new().tick(TICK).timeout(Duration::from_mins(1)).snapshot_every(snapshot_every)
 }
 
 impl Member {
@@ -271,6 +272,6 @@ async fn a_removal_interrupts_a_view() {
     // A voter finds out about its removal even if the leader's last message is lost.
     leader.replica.forced().promote(2).await.unwrap();
     leader.replica.remove(2).await.unwrap();
-    assert!(matches!(learner.replica.ended().await, Error::Removed { .. }));
+    assert_matches!(learner.replica.ended().await, Error::Removed { .. });
     status_when(&leader.replica, |_| learner.gate.refused.load(Ordering::SeqCst) == 1).await;
 }

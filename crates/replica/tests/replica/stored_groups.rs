@@ -56,7 +56,7 @@ impl Hosts {
                 .node_id(id)
                 .open(dir.path().join(format!("host-{id}")))
                 .unwrap();
-            let options = HostOptions::new().tick(TICK).timeout(Duration::from_secs(60));
+            let options = HostOptions::new().tick(TICK).timeout(Duration::from_mins(1));
             let options = options.transport(mesh.listen(&address(id)));
             started.hosts.push(options.start(log, (1..=3).map(|id| (id, address(id)))).await.unwrap());
         }

@@ -18,7 +18,7 @@ const GROUPS: u64 = 1000;
 /// Less than the heartbeats of all groups need.
 const BYTES_PER_SECOND: u32 = 130_000;
 
-const MAX_SETTLING: Duration = Duration::from_secs(60);
+const MAX_SETTLING: Duration = Duration::from_mins(1);
 
 /// Starts a host that is cut off until the next [`settle`], so that its groups appear at once.
 async fn start(hosts: &mut Hosts, id: u64, disk: SimDisk) {

@@ -1,5 +1,6 @@
 //! Replicated streams. The simulator searches their faults; these tests show their calls and costs.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -49,11 +50,11 @@ async fn append(stream: &Stream, offsets: std::ops::Range<u64>) {
 }
 
 async fn assert_has(stream: &Stream, offsets: std::ops::Range<u64>) {
-    timeout(Duration::from_secs(60), stream.wait_for(offsets.end - 1)).await.unwrap().unwrap();
+    timeout(Duration::from_mins(1), stream.wait_for(offsets.end - 1)).await.unwrap().unwrap();
     assert_eq!(stream.offsets().await.unwrap(), offsets);
     if let Some(trimmed) = offsets.start.checked_sub(1) {
         let read = stream.read(trimmed, 1).await.map(|messages| messages.len());
-        assert!(matches!(read, Err(Error::Trimmed { first, .. }) if first == offsets.start), "{read:?}");
+        assert_matches!(read, Err(Error::Trimmed { first, .. }) if first == offsets.start);
     }
     let messages = stream.read(offsets.start, u64::MAX).await.unwrap();
     assert_eq!(messages.iter().map(|it| it.offset).collect::<Vec<_>>(), Vec::from_iter(offsets));
@@ -82,9 +83,9 @@ async fn offsets_are_dense_across_members_and_elections() {
     assert_eq!(read(4, 1).await, ["2.1", "2.2"]);
     assert_eq!(read(5, 1 << 20).await, ["2.2", "3.0", "3.1", "3.2"]);
     assert!(read(9, 1 << 20).await.is_empty());
-    assert!(matches!(stream.append(&[""; 0]).await, Err(Error::Invalid { .. })));
-    assert!(matches!(stream.append(&[vec![0; 9 << 20]]).await, Err(Error::Refused { .. })));
-    assert!(matches!(stream.trim_before(10).await, Err(Error::Invalid { .. })));
+    assert_matches!(stream.append(&[""; 0]).await, Err(Error::Invalid { .. }));
+    assert_matches!(stream.append(&[vec![0; 9 << 20]]).await, Err(Error::Refused { .. }));
+    assert_matches!(stream.trim_before(10).await, Err(Error::Invalid { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -96,7 +97,7 @@ async fn a_producer_retries_at_another_host_without_a_duplicate() {
     cluster.kill(1, CrashStyle::KeepAll);
     let stream = cluster.stream(2).within(Duration::from_secs(30));
     assert_eq!(stream.append_once(batch(0), &[message(0)]).await.unwrap(), 0..1);
-    assert!(matches!(stream.append_once(batch(2), &[message(2)]).await, Err(Error::Refused { .. })));
+    assert_matches!(stream.append_once(batch(2), &[message(2)]).await, Err(Error::Refused { .. }));
     assert_eq!(stream.append_once(batch(1), &[message(1)]).await.unwrap(), 1..2);
     assert_has(&cluster.stream(3), 0..2).await;
 
@@ -142,8 +143,8 @@ async fn a_consumer_learns_of_a_trim_that_leaves_no_message() {
     append(&stream, 0..3).await;
     assert_eq!(stream.read(0, 1).await.unwrap().len(), 1);
     stream.trim_before(3).await.unwrap();
-    timeout(Duration::from_secs(60), stream.wait_for(1)).await.unwrap().unwrap();
-    assert!(matches!(stream.read(1, 1).await, Err(Error::Trimmed { offset: 1, first: 3, .. })));
+    timeout(Duration::from_mins(1), stream.wait_for(1)).await.unwrap().unwrap();
+    assert_matches!(stream.read(1, 1).await, Err(Error::Trimmed { offset: 1, first: 3, .. }));
     assert!(stream.read(3, 1).await.unwrap().is_empty());
 }
 
@@ -158,7 +159,7 @@ async fn a_restarted_member_does_not_skip_trimmed_messages() {
     let [_, _, third] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     cluster.run(3, third).await;
     let read = cluster.stream(3).read(99, 1).await.map(|messages| messages.len());
-    assert!(matches!(read, Err(Error::Trimmed { offset: 99, first: 100, .. })), "{read:?}");
+    assert_matches!(read, Err(Error::Trimmed { offset: 99, first: 100, .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -171,7 +172,7 @@ async fn new_and_lagging_members_get_the_retained_entries_and_nothing_else() {
     sleep(Duration::from_secs(10)).await;
     cluster.run(3, lagging).await;
     cluster.run(4, SimDisk::new()).await;
-    cluster.replica(1).within(Duration::from_secs(60)).set_members([1, 2, 3, 4], []).await.unwrap();
+    cluster.replica(1).within(Duration::from_mins(1)).set_members([1, 2, 3, 4], []).await.unwrap();
     for id in [3, 4] {
         assert_has(&cluster.stream(id), 150..200).await;
         assert_eq!(cluster.stored(id).first_index, cluster.stored(1).first_index);
@@ -202,7 +203,7 @@ async fn a_member_that_is_catching_up_resumes_after_a_restart_and_cannot_be_reco
     let disk = cluster.kill(3, CrashStyle::KeepAll);
     let survey = Survey::of(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &log_options(Some(3))).unwrap();
     let recovery = survey.replica(GROUP).unwrap().recovery(&NewMembers::voters([3]));
-    assert!(matches!(recovery, Err(RecoverError::CatchingUp { .. })), "{recovery:?}");
+    assert_matches!(recovery, Err(RecoverError::CatchingUp { .. }));
     drop(survey);
     cluster.run(3, disk).await;
     assert_has(&cluster.stream(3), 10..200).await;
@@ -215,7 +216,7 @@ async fn a_member_that_is_catching_up_helps_to_replace_a_dead_leader() {
     let leader = cluster.replica(3).status().await.unwrap().leader.unwrap();
     cluster.kill(leader, CrashStyle::KeepAll);
     let survivor = if leader == 1 { 2 } else { 1 };
-    append(&cluster.stream(survivor).within(Duration::from_secs(60)), 200..201).await;
+    append(&cluster.stream(survivor).within(Duration::from_mins(1)), 200..201).await;
     assert_has(&cluster.stream(3), 10..201).await;
 }
 
@@ -231,7 +232,7 @@ async fn a_corrupt_message_below_the_snapshot_is_kept_until_a_peer_repairs_it() 
     cluster.run(3, third).await;
     let stream = cluster.stream(3);
     assert_eq!(stream.read(0, u64::MAX).await.unwrap().len(), 20);
-    assert!(matches!(stream.read(20, 1).await, Err(Error::Unavailable { .. })));
+    assert_matches!(stream.read(20, 1).await, Err(Error::Unavailable { .. }));
     sleep(Duration::from_secs(30)).await;
     assert_eq!(stream.read(21, 1).await.unwrap()[0].offset, 21);
     cluster.run(1, first).await;
@@ -252,7 +253,7 @@ async fn a_corrupt_message_above_the_snapshot_does_not_look_like_the_end() {
     let stream = cluster.stream(3);
     assert_eq!(stream.read(0, u64::MAX).await.unwrap().len(), 20);
     for offset in [20, 40] {
-        assert!(matches!(stream.read(offset, 1).await, Err(Error::Unavailable { .. })));
+        assert_matches!(stream.read(offset, 1).await, Err(Error::Unavailable { .. }));
     }
     cluster.run(1, first).await;
     status_when(cluster.replica(3), |status| status.node.repaired == 1).await;

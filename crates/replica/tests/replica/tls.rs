@@ -1,5 +1,6 @@
 //! Mutual TLS over loopback TCP.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -69,7 +70,7 @@ async fn start<const N: usize>(tls: [Option<Tls>; N]) -> Vec<Member> {
             .tick(Duration::from_millis(30))
             .transport(tcp)
             .snapshot_every(5)
-            .timeout(Duration::from_secs(120));
+            .timeout(Duration::from_mins(2));
         let (log, syncing) = log(Some(id), &SimDisk::new());
         let host =
             tls.into_iter().fold(options, HostOptions::tls).start(log, addresses.clone()).await.unwrap();
@@ -161,10 +162,7 @@ async fn a_certificate_is_valid_for_one_member_id() {
 
     let (log, _syncing) = log(Some(2), &SimDisk::new());
     let started = HostOptions::new().tls(authority.tls(3, &authority)).start(log, [(2, "127.0.0.1:0")]).await;
-    assert!(
-        matches!(&started, Err(Error::Invalid { what }) if what.contains("not that of member 2")),
-        "{started:?}"
-    );
+    assert_matches!(&started, Err(Error::Invalid { what }) if what.contains("not that of member 2"));
 }
 
 #[tokio::test]
@@ -180,7 +178,7 @@ async fn an_expired_certificate_is_reported_and_renewed_without_a_restart() {
         std::fs::write(&certificate, params.signed_by(&key, &authority.0).unwrap().pem()).unwrap();
     };
     let now = std::time::UNIX_EPOCH.elapsed().unwrap();
-    let hour = Duration::from_secs(3600);
+    let hour = Duration::from_hours(1);
     std::fs::write(&ca, authority.0.pem()).unwrap();
     std::fs::write(&key_file, key.serialize_pem()).unwrap();
     issue(now - hour);
@@ -204,7 +202,7 @@ async fn an_expired_certificate_is_reported_and_renewed_without_a_restart() {
         Tls::from_pem(authority.0.pem().as_bytes(), for_clients.as_bytes(), key.serialize_pem().as_bytes());
     for unusable in [for_clients.unwrap(), expired, authority.tls(1, &authority), stranger.tls(2, &authority)]
     {
-        assert!(matches!(host.set_tls(&unusable), Err(Error::Invalid { .. })));
+        assert_matches!(host.set_tls(&unusable), Err(Error::Invalid { .. }));
     }
     host.set_tls(&authority.tls(2, &authority)).unwrap();
     assert!(!members[0].replica.status().await.unwrap().to_string().contains("renew it"));

@@ -51,7 +51,7 @@ impl Member {
     fn wait_until_up(&mut self) {
         let began = Instant::now();
         while !self.read_line().contains("is up: type") {
-            assert!(began.elapsed() < Duration::from_secs(120), "the group is not founded");
+            assert!(began.elapsed() < Duration::from_mins(2), "the group is not founded");
         }
     }
 

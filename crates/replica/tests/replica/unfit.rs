@@ -1,5 +1,6 @@
 //! Members that are up, but cannot do the work, or not in the usual time.
 
+use std::assert_matches;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -176,7 +177,7 @@ async fn a_diverged_leader_hands_over_and_does_not_spread_its_state() {
     cluster.start_with(3, SimDisk::new(), Sum::default()).await.unwrap();
     let rebuilt = cluster.replica(3);
     assert_eq!(rebuilt.read(|state| state.sum).await.unwrap(), UNLUCKY);
-    assert!(matches!(rebuilt.transfer_leader(1).await, Err(Error::Refused { .. })));
+    assert_matches!(rebuilt.transfer_leader(1).await, Err(Error::Refused { .. }));
 }
 
 /// Member 3 gets [`UNLUCKY`] wrong.
@@ -209,7 +210,7 @@ async fn a_diverged_member_answers_no_client_and_can_still_be_removed() {
     let (for_state, for_message) = tokio::time::timeout(SOON, waits).await.unwrap();
     assert_diverged(for_state);
     assert_diverged(for_message);
-    assert!(matches!(earlier.answer().await, Err(Error::NoAnswer { .. })));
+    assert_matches!(earlier.answer().await, Err(Error::NoAnswer { .. }));
     assert_diverged(faulty.propose(1).await);
     assert_diverged(faulty.submit(1));
     assert_diverged(faulty.read(|state| state.sum).await);

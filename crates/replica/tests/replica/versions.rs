@@ -1,5 +1,6 @@
 //! Mixed application versions, state digests, and commands that fail everywhere.
 
+use std::assert_matches;
 use std::io::{self, Read, Write};
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::cluster::{
 };
 use crate::mesh::Mesh;
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 fn version(version: u32) -> HostOptions {
     HostOptions::new().application_version(version)
@@ -54,7 +55,7 @@ async fn a_command_waits_for_the_application_version_that_it_requires() {
     let mut cluster = Cluster::new(2, |id| version(if id == 1 { 2 } else { 1 })).with_three().await;
     cluster.settle().await;
     let command = Note(VERSIONED.start, 0);
-    assert!(matches!(cluster.replica(2).propose(command).await, Err(Error::Refused { .. })));
+    assert_matches!(cluster.replica(2).propose(command).await, Err(Error::Refused { .. }));
     cluster.options = Box::new(|_| version(2));
     for id in 2..=3 {
         let e = cluster.replica(1).propose(command).await.unwrap_err();

@@ -28,7 +28,7 @@ const FEW_PARTITIONS: u64 = 30;
 fn wait_until(cluster: &Cluster, what: &str, condition: impl Fn() -> bool) {
     let began = Instant::now();
     while !condition() {
-        assert!(began.elapsed() < Duration::from_secs(120), "{what}: never. {:#}", cluster.status());
+        assert!(began.elapsed() < Duration::from_mins(2), "{what}: never. {:#}", cluster.status());
         sleep(Duration::from_millis(500));
     }
     println!("{what}: after {:.1?}", began.elapsed());

@@ -43,7 +43,7 @@ fn free_ports() -> u16 {
 fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let began = Instant::now();
     while !condition() {
-        assert!(began.elapsed() < Duration::from_secs(120), "{what}: never");
+        assert!(began.elapsed() < Duration::from_mins(2), "{what}: never");
         sleep(Duration::from_millis(200));
     }
 }

@@ -278,7 +278,7 @@ impl EntryContext {
 
 pub(super) fn deadline_after(timeout: Duration) -> Instant {
     let now = Instant::now();
-    now.checked_add(timeout).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365))
+    now.checked_add(timeout).unwrap_or_else(|| now + Duration::from_hours(365 * 24))
 }
 
 /// The pending proposals of one node, by index and term.

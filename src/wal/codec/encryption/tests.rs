@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::{BTreeSet, HashSet};
 
 use super::aead::RUNS_PER_SUBKEY;
@@ -117,7 +118,7 @@ fn a_key_file_grows_and_a_reload_keeps_removed_keys() {
     let file = KeyFile::new(&path);
     let first = file.create().unwrap();
     let text = std::fs::read_to_string(&path).unwrap();
-    assert!(matches!(file.create(), Err(KeyError::Io { .. })));
+    assert_matches!(file.create(), Err(KeyError::Io { .. }));
     assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
 
     let encryption = Encryption::from_key_file(&path).unwrap();
@@ -135,7 +136,7 @@ fn a_key_file_grows_and_a_reload_keeps_removed_keys() {
     assert_eq!(keys.cipher().unwrap().keys_in_use(), BTreeSet::from([second]));
 
     std::fs::remove_file(&path).unwrap();
-    assert!(matches!(encryption.reload(), Err(KeyError::Io { .. })));
+    assert_matches!(encryption.reload(), Err(KeyError::Io { .. }));
     assert_eq!(encryption.current_key(), second);
 }
 
@@ -180,7 +181,7 @@ fn a_provider_without_keys_is_refused() {
             Ok(self.0.map(|()| Vec::new())?)
         }
     }
-    assert!(matches!(Encryption::new(Service(Ok(()))), Err(KeyError::NoKey)));
+    assert_matches!(Encryption::new(Service(Ok(()))), Err(KeyError::NoKey));
     let failed = Encryption::new(Service(Err("timeout"))).unwrap_err();
     assert_eq!(failed.to_string(), "the key provider failed: timeout");
 }

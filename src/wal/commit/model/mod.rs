@@ -185,7 +185,7 @@ impl Log {
     fn open(options: &Options, device: Device) -> Self {
         let options = options.clone().segment_size(SEGMENT).block_align(512).check().unwrap();
         let calls = device.hangs.then(|| {
-            let calls = Arc::new(TimedCalls::new(Duration::from_secs(3600)));
+            let calls = Arc::new(TimedCalls::new(Duration::from_hours(1)));
             calls.enable_timeouts(&(Arc::new(|| true) as UrgencyCheck));
             calls
         });

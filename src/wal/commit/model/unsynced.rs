@@ -17,7 +17,7 @@ impl Log {
 fn unsynced_writes_run_alongside_commits_and_are_synced_eventually() {
     // The model has no clock, so test both extremes: a sync interval that has always expired, and
     // one that never does.
-    for every in [Duration::ZERO, Duration::from_secs(3600)] {
+    for every in [Duration::ZERO, Duration::from_hours(1)] {
         explore(move || {
             let writes = || {
                 part(|log| {

@@ -32,7 +32,7 @@ use run::Run;
 const MIN_SCHEDULES: usize = 40;
 
 /// The log stays on the standby after a failover.
-const STAY: Failover = Failover { after: Duration::ZERO, back_after: Duration::from_secs(3600) };
+const STAY: Failover = Failover { after: Duration::ZERO, back_after: Duration::from_hours(1) };
 
 /// The log fails back whenever it prepares a segment.
 const FAIL_BACK_AT_ONCE: Failover = Failover::NEVER;

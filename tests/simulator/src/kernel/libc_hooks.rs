@@ -22,7 +22,7 @@ use super::scheduler::{self, NewThread, ThreadId, WaitKey, WakeReason, current_t
 const START_OF_TIME: i64 = 1_800_000_000;
 
 /// The monotonic clock at the start of every run. Some code subtracts from an `Instant`.
-const UPTIME: Duration = Duration::from_secs(86_400);
+const UPTIME: Duration = Duration::from_hours(24);
 
 /// The time for which a thread that yields does not run.
 const YIELD: Duration = Duration::from_micros(20);

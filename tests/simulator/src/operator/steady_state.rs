@@ -132,7 +132,7 @@ async fn check_strays(world: &'static World) {
         return;
     }
     // An empty replica is deleted only after 30 s without a leader.
-    let deadline = kernel::now() + SOON + Duration::from_secs(60);
+    let deadline = kernel::now() + SOON + Duration::from_mins(1);
     for group in world.live_groups() {
         for server in world.servers.iter() {
             while let Some(state) = stray_replica(server, group).filter(|_| world.leader_of(group).is_some())

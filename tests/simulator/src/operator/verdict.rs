@@ -95,7 +95,7 @@ async fn leave_straggler(world: &'static World, random: &mut Random) -> Option<(
         }
         Some(())
     });
-    _ = timeout(Duration::from_secs(60), writing).await;
+    _ = timeout(Duration::from_mins(1), writing).await;
     clients::expect_apply_time(Duration::MAX);
     network::change_faults(|faults| faults.bandwidth.insert(straggler.site, STRAGGLER_BANDWIDTH));
     world.start_server(straggler);

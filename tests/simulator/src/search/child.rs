@@ -14,7 +14,7 @@ use crate::run::Run;
 pub const CHILD_ARGUMENT: &str = "--perform";
 
 /// A run that takes longer in real time is spinning.
-const MAX_REAL_TIME: Duration = Duration::from_secs(120);
+const MAX_REAL_TIME: Duration = Duration::from_mins(2);
 
 /// The environment variables that a run sees.
 pub fn child_variables() -> impl Iterator<Item = (OsString, OsString)> {

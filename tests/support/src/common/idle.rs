@@ -10,7 +10,7 @@ pub fn wait_until_idle(wal: &Wal) {
     assert!(wal.stats().rotations > 0, "no segment has ended");
     let begun = Instant::now();
     while wal.segments().iter().any(|s| s.sealed && wal.summary(s.id).unwrap().is_none()) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "a footer is missing");
+        assert!(begun.elapsed() < Duration::from_mins(1), "a footer is missing");
         std::thread::sleep(Duration::from_millis(1));
     }
 }

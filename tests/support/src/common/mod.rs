@@ -12,7 +12,7 @@ use seawall::{Batch, Error, Lsn, Options, Record, Wal};
 
 /// Options for a log with small segments and no background threads.
 pub fn options() -> Options {
-    Options::new().segment_size(24 << 10).threads(false).idle_marker(Duration::from_secs(3600))
+    Options::new().segment_size(24 << 10).threads(false).idle_marker(Duration::from_hours(1))
 }
 
 pub fn open(options: &Options, disk: &SimDisk) -> Result<Wal, Error> {

@@ -34,7 +34,7 @@ impl Groups {
             .first_segment_size(16 << 10)
             .mmap(false)
             .threads(false)
-            .idle_marker(Duration::from_secs(3600));
+            .idle_marker(Duration::from_hours(1));
         Groups { options: RaftOptions::new().create_by_default().node_id(1).wal(wal).snapshot_chunk(1000) }
     }
 }

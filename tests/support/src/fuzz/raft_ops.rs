@@ -5,6 +5,7 @@
 //!   acknowledged ── submitted ── submitted ── ...     a restart finds one of these states, and none in between
 //! ```
 
+use std::assert_matches;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
@@ -135,7 +136,7 @@ impl Node {
             vacant.insert(Arc::new(Model::created_in(&self.log, id, &voters)));
             self.log.create_group(id, conf(&voters)).map(drop)
         } else {
-            assert!(matches!(self.log.create_group(id, conf(&voters)), Err(Error::GroupExists { .. })));
+            assert_matches!(self.log.create_group(id, conf(&voters)), Err(Error::GroupExists { .. }));
             return;
         };
         self.settle_call(state, created);
@@ -152,7 +153,7 @@ impl Node {
         let id = u64::from(input.below(3)) + 1;
         let mut state = self.now();
         if state.remove(&id).is_none() {
-            assert!(matches!(self.log.remove_group(id), Err(Error::NoSuchGroup { .. })));
+            assert_matches!(self.log.remove_group(id), Err(Error::NoSuchGroup { .. }));
             return;
         }
         let removed = below(self.log.remove_group(id));

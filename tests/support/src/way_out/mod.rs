@@ -225,7 +225,7 @@ impl<L: Layer> Case<L> {
         // The clock never stands still, so that a trim can drop all that was written before it.
         static SECONDS: AtomicU64 = AtomicU64::new(1_800_000_000);
         let clock = || UNIX_EPOCH + Duration::from_secs(SECONDS.fetch_add(1, Ordering::Relaxed));
-        options.clock(clock).idle_marker(Duration::from_secs(3600))
+        options.clock(clock).idle_marker(Duration::from_hours(1))
     }
 }
 

@@ -109,7 +109,7 @@ impl Volumes {
     }
 
     pub(super) fn disk(&self) -> io::Result<Arc<dyn Disk>> {
-        let failover = Failover { after: Duration::from_secs(60), back_after: Duration::from_secs(3600) };
+        let failover = Failover { after: Duration::from_mins(1), back_after: Duration::from_hours(1) };
         let disk = &self.primary.disk;
         let Some(standby) = &self.standby else {
             return Ok(match self.placement {

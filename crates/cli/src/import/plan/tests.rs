@@ -1,5 +1,7 @@
 #![allow(clippy::field_reassign_with_default)]
 
+use std::assert_matches;
+
 use clap::Parser;
 use proptest::prelude::*;
 use protobuf::Message as _;
@@ -107,7 +109,7 @@ fn a_hard_state_that_does_not_fit_its_log_is_refused() {
     assert_eq!(plan_from(hard(3, 1)), Err(Reason::HardStateBehind { term: 3, last: 4 }));
     assert_eq!(plan_from(hard(4, 3)), Err(Reason::Commit { commit: 3, first: 1, last: 2 }));
     plan_from(hard(4, 2)).unwrap();
-    assert!(matches!(plan_from(vec![7; 3]), Err(Reason::Value { what: "HardState", .. })));
+    assert_matches!(plan_from(vec![7; 3]), Err(Reason::Value { what: "HardState", .. }));
     let none = InSource { hard: None, ..found(log(1, &[1], &[]), vec![]) };
     assert_eq!(super::plan_from(7, &args(&[]), &none), Err(Reason::NoHardState));
 }
@@ -151,7 +153,7 @@ fn invalid_members_are_rejected() {
     group.members = Some(joint.write_to_bytes().unwrap());
     assert_eq!(plan_from(7, &args(&["--voters", "9"]), &group).unwrap().members, joint);
     group.members = Some(vec![7; 3]);
-    assert!(matches!(plan_from(7, &args(&[]), &group), Err(Reason::Value { what: "ConfState", .. })));
+    assert_matches!(plan_from(7, &args(&[]), &group), Err(Reason::Value { what: "ConfState", .. }));
 }
 
 proptest! {

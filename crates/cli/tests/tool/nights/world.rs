@@ -198,7 +198,7 @@ impl World {
             .segment_size(32 << 10)
             .block_align(self.setup.block_align)
             .compression(self.setup.compression)
-            .idle_marker(Duration::from_secs(3600))
+            .idle_marker(Duration::from_hours(1))
             .threads(false);
         match self.setup.is_encrypted {
             true => options.encryption(Encryption::from_key_file(self.path("keys")).unwrap()),
@@ -210,7 +210,7 @@ impl World {
     pub fn open(&self, name: &str, node: u64) -> Result<Log, String> {
         let mut options = self.options();
         if self.setup.has_standby && name == "log" {
-            options = options.standby(self.path("standby")).failover_after(Duration::from_secs(3600));
+            options = options.standby(self.path("standby")).failover_after(Duration::from_hours(1));
         }
         let disk = options.disk(&self.path(name)).map_err(|e| e.to_string())?;
         let log = Log::open(self.setup.layer, node, options, disk)?;

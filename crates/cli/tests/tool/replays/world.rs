@@ -72,7 +72,7 @@ impl World {
         let mut options = Options::new()
             .segment_size(SEGMENT)
             .block_align([8, 512, 4096][rng.below(3) as usize])
-            .idle_marker(Duration::from_secs(3600))
+            .idle_marker(Duration::from_hours(1))
             .threads(false);
         let mut keys = None;
         if rng.below(3) == 0 {

@@ -256,6 +256,7 @@ impl Members {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
 
     use super::*;
@@ -288,6 +289,6 @@ mod tests {
         batch.put(7, MEMBER_HISTORY, &[VERSION + 1]).unwrap();
         log.commit(batch).unwrap();
         let refused = Members::load(&storage, 1).unwrap_err();
-        assert!(matches!(refused, Error::Content { problem: ContentProblem::UnknownVersion(2), .. }));
+        assert_matches!(refused, Error::Content { problem: ContentProblem::UnknownVersion(2), .. });
     }
 }

@@ -20,7 +20,7 @@ const OPERATIONS: &str =
 const RECORD: [u8; 256] = [0x5a; 256];
 
 fn options() -> Options {
-    Options::new().segment_size(16 << 20).first_segment_size(16 << 20).idle_marker(Duration::from_secs(3600))
+    Options::new().segment_size(16 << 20).first_segment_size(16 << 20).idle_marker(Duration::from_hours(1))
 }
 
 fn filled(dir: &std::path::Path, records: usize) -> Wal {

@@ -43,7 +43,7 @@ struct Outcome {
 
 /// Runs one test binary, with or without an active mutant.
 fn run(program: &Path, filters: &[&str], mutant: Option<&str>) -> Result<Seen> {
-    const LIMIT: Duration = Duration::from_secs(300);
+    const LIMIT: Duration = Duration::from_mins(5);
     // Keep all temporary files in one directory, because a killed test does not clean up.
     let dir = tempfile::tempdir()?;
     let log = dir.path().join("log");

@@ -384,7 +384,7 @@ impl Step {
     fn patience(&mut self) -> Duration {
         match self.random.one_in(5) {
             true => Duration::from_micros(self.random.magnitude(1..=2_000_000)),
-            false => Duration::from_secs(3600),
+            false => Duration::from_hours(1),
         }
     }
 }

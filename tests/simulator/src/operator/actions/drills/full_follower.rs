@@ -51,7 +51,7 @@ impl Step {
         let kept = self.random.between(0..=scenario.segment_size / 8);
         let request = TrimRequest::KeepBytes(kept);
         let trimming = with_replica(leader, stream, move |handle| async move {
-            stream_clients::trim(&handle.within(Duration::from_secs(60)), request).await
+            stream_clients::trim(&handle.within(Duration::from_mins(1)), request).await
         });
         trimming.await?.ok()?;
 
