@@ -38,6 +38,20 @@ pub enum Error {
         dir: PathBuf,
     },
 
+    /// A first start was declared, but the member has run before.
+    #[error(
+        "a first start was declared, but group {group} in {} has already voted or committed. Start this member \
+         without that declaration, such as a flag `--init`, which would let it run on an empty log if its volume were \
+         not mounted: set `LogOptions::first_start(false)`. To add a group, call `log.first_start().group(..)`",
+        dir.display()
+    )]
+    NotFirstStart {
+        /// The log's directory.
+        dir: PathBuf,
+        /// A group that has voted or committed.
+        group: u64,
+    },
+
     /// The log lacks the group, and no first start was declared.
     #[error(
         "the log has no group {group}. If this member has run before, check the group's id and the log's path: it \

@@ -81,8 +81,8 @@ impl Scenario {
         self.cluster.start(id, &args)
     }
 
-    /// Stops passing `--first-start` to a node that is up. Until then a kill may have interrupted
-    /// its first start, which must be repeated.
+    /// Stops passing `--first-start` to a node that is up. Its log refuses the flag once it has
+    /// voted.
     pub(crate) fn end_first_start(&mut self, id: u64) {
         if let Some(args) = self.args.get_mut(&id) {
             args.retain(|arg| arg != "--first-start");

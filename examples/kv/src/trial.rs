@@ -212,6 +212,9 @@ fn kill_all(scenario: &mut Scenario) -> Fallible<()> {
 /// Adds a member, promotes it, hands leadership over to it, and removes another one.
 fn replace_a_member(scenario: &mut Scenario) -> Fallible<()> {
     scenario.start(JOINING)?;
+    let is_up = format!("node {JOINING} is up");
+    scenario.cluster.wait(&mut scenario.client, &is_up, |client| client.status(JOINING).ok())?;
+    scenario.end_first_start(JOINING);
     for &group in scenario.groups() {
         scenario.client.order(group, &format!("learner {JOINING}"), ORDER_WITHIN)?;
         // Try to kill the joining node after its first snapshot was sent, but before it has
@@ -221,7 +224,6 @@ fn replace_a_member(scenario: &mut Scenario) -> Fallible<()> {
         scenario.start(JOINING)?;
     }
     wait_until_caught_up(scenario, JOINING)?;
-    scenario.end_first_start(JOINING);
     scenario.say(&format!(
         "node {JOINING} is a learner, and has caught up, in spite of {} times SIGKILL",
         scenario.groups().len()

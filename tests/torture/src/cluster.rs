@@ -244,7 +244,9 @@ impl Cluster {
             command.arg("--init");
         }
         // A kill may have interrupted the first start, which must then be declared again.
-        if self.kind == Kind::OpenraftKv {
+        if self.kind == Kind::OpenraftKv
+            && !fs::read_to_string(self.messages_of(id))?.contains("start without --first-start")
+        {
             command.arg("--first-start");
         }
         if self.has_standbys {

@@ -14,7 +14,7 @@ use seawall::{Flush, Health};
 
 use crate::error::{Error, Result};
 use crate::options::{LogOptions, Parts, StoreOptions};
-use crate::raw::{CODEC, PROTOCOL, RawLog, SNAPSHOT, UNFINISHED};
+use crate::raw::{CODEC, COMMITTED, PROTOCOL, RawLog, SNAPSHOT, UNFINISHED, VOTE};
 use crate::snapshots::{SnapshotStore, snapshot_group};
 use crate::threads::{Threads, on_own_thread};
 
@@ -75,6 +75,19 @@ fn kind_of(group: &Group) -> Result<String> {
     Ok(kind.unwrap_or_default())
 }
 
+/// Fails if a group has voted or committed. A first start that stays in a service's configuration
+/// is then noticed at the first restart, and not only when it has replaced a missing log.
+fn check_is_unused(log: &GroupLog) -> Result<()> {
+    for group in log.groups().into_iter().filter_map(|id| log.group(id)) {
+        let state = group.state()?;
+        let has_committed = state.get(COMMITTED).is_some_and(|(_, id)| !id.is_empty());
+        if (state.get(VOTE).is_some() || has_committed) && kind_of(&group)?.starts_with(PROTOCOL) {
+            return Err(Error::NotFirstStart { dir: log.wal().disk().path().to_owned(), group: group.id() });
+        }
+    }
+    Ok(())
+}
+
 impl Log {
     fn new(options: LogOptions, open: impl FnOnce(GroupOptions) -> groups::Result<GroupLog>) -> Result<Log> {
         let Parts { groups, threads, stores, is_first_start } = options.into_parts()?;
@@ -87,6 +100,9 @@ impl Log {
         }
         let groups = opened?;
         groups.mark_after_loss()?;
+        if is_first_start {
+            check_is_unused(&groups)?;
+        }
         Ok(Log {
             groups,
             threads,
@@ -316,7 +332,7 @@ impl LogOptions {
     /// [`LogOptions::open_async`].
     ///
     /// # Errors
-    /// [`Error::NoLog`]; [`Error::NoNodeId`]; otherwise as
+    /// [`Error::NoLog`]; [`Error::NotFirstStart`]; [`Error::NoNodeId`]; otherwise as
     /// [`GroupOptions::open`](seawall::groups::GroupOptions::open).
     pub fn open(self, dir: impl AsRef<Path>) -> Result<Log> {
         Log::new(self, |groups| groups.open(dir))

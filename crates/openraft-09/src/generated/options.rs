@@ -68,9 +68,11 @@ impl LogOptions {
     /// [`Log::group`](crate::Log::group) a missing group. By default both fail instead, because a
     /// member that starts on an unmounted volume would vote without its earlier vote and entries.
     ///
-    /// Take the value from the operator, for example from a flag `--init`. An existing log or group
-    /// is opened as it is, so an interrupted first start can be repeated. This option sets
-    /// [`Options::create_if_missing`].
+    /// Take the value from the operator, for example from a flag `--init`. An interrupted first
+    /// start can be repeated. Once a group of the log has voted or committed, the open fails with
+    /// [`Error::NotFirstStart`], so that the flag cannot stay in a service's configuration.
+    ///
+    /// Setting [`Options::create_if_missing`] is the same declaration.
     #[must_use]
     pub fn first_start(mut self, yes: bool) -> Self {
         self.first_start = Some(yes);

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use seawall::io::sim::SimDisk;
 use seawall_openraft::LogOptions;
+
+use crate::support::any_start::AnyStart as _;
 use service::{Failure, Types, Visits, start, visit};
 
 /// Makes 5,100 writes, after which openraft has purged the log behind a snapshot. Then stops the
@@ -15,7 +17,7 @@ use service::{Failure, Types, Visits, start, visit};
 async fn restart_after_a_purge(durable_snapshots: bool) -> Result<u64, Failure> {
     let disk = SimDisk::new();
     let open = async || {
-        let log = LogOptions::new().first_start(true).node_id(1).open_on(Arc::new(disk.clone())).unwrap();
+        let log = LogOptions::new().node_id(1).open_or_create_on(Arc::new(disk.clone())).unwrap();
         let store = log.group::<Types>(1).await.unwrap();
         let raft = if durable_snapshots {
             let machine = store.durable_snapshots(Visits::default()).await?;

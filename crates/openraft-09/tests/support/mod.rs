@@ -12,6 +12,8 @@ use openraft::{
     SnapshotMeta, StorageError, StoredMembership,
 };
 
+#[path = "../../../openraft/tests/support/any_start.rs"]
+pub mod any_start;
 #[path = "../../../openraft/tests/support/restarted.rs"]
 pub mod restarted;
 mod restarted_calls;

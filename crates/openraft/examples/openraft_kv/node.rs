@@ -72,12 +72,18 @@ async fn serve(args: NodeArgs) -> Fallible<()> {
     let options = LogOptions::new().node_id(args.id).first_start(args.first_start).wal(args.log_options());
     let log = options.purge_in_background(SEGMENT).open_async(args.data.join("log")).await?;
     let recovered = begun.elapsed();
+    if args.first_start {
+        // Once a group has voted, the first start cannot be repeated, so all must exist by then.
+        for group in GROUPS {
+            log.group::<Types>(group).await?;
+        }
+        log.sync().await?;
+        eprintln!("the log is created: from now on, start without --first-start");
+    }
     let mut members = BTreeMap::new();
     for group in GROUPS {
         members.insert(group, start(&args, &log, group).await?);
     }
-    // The next start needs the groups, even if none of them has voted by then.
-    log.sync().await?;
     let ends = members.values().map(|member| {
         let raft = member.raft.clone();
         Box::pin(async move { raft.wait(None).metrics(|now| now.running_state.is_err(), "its end").await })

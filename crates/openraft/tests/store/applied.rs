@@ -8,16 +8,16 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_openraft::{GroupStore, Log, LogOptions};
 
 use crate::support::Nodes;
+use crate::support::any_start::AnyStart as _;
 use crate::support::version::{StateMachine, Vote, append, entry, id, start, truncate_after};
 
 /// Opens the log without threads, so that nothing becomes durable by chance.
 async fn open(disk: &SimDisk) -> (Log, GroupStore<Nodes>) {
     let options = LogOptions::new()
-        .first_start(true)
         .node_id(1)
         .durable_state_machines(true)
         .wal(Options::new().threads(false).mmap(false));
-    let log = options.open_on(Arc::new(disk.clone())).unwrap();
+    let log = options.open_or_create_on(Arc::new(disk.clone())).unwrap();
     let store = log.group(1).await.unwrap();
     (log, store)
 }

@@ -9,6 +9,7 @@ use seawall::Options;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall_openraft::{Log, LogOptions};
 
+use crate::support::any_start::AnyStart as _;
 use crate::support::network::{Member, Network};
 use crate::support::{Machine, Nodes};
 
@@ -45,11 +46,10 @@ impl Node {
         let below = Options::new().segment_size(64 << 10);
         let options = LogOptions::new()
             .durable_state_machines(true)
-            .first_start(true)
             .node_id(self.id)
             .wal(below)
             .purge_in_background(64 << 10);
-        let log = options.open_async(self.dir.path()).await.unwrap();
+        let log = options.open_or_create(self.dir.path()).unwrap();
         let mut members = BTreeMap::new();
         for (group, machine) in &self.machines {
             let store = log.group::<Nodes>(*group).await.unwrap();
@@ -199,7 +199,7 @@ async fn an_in_memory_state_machine_restarts_after_a_purge() {
     let network = Network::default();
     let mut before = Vec::new();
     for first_start in [true, false] {
-        let log = LogOptions::new().first_start(true).node_id(1).open_on(Arc::new(disk.clone())).unwrap();
+        let log = LogOptions::new().node_id(1).open_or_create_on(Arc::new(disk.clone())).unwrap();
         let store = log.group::<Nodes>(1).await.unwrap();
         let inner = Machine::default();
         let machine = store.durable_snapshots(inner.clone()).await.unwrap();

@@ -18,6 +18,7 @@ use seawall::Options;
 use seawall::groups::GroupLog;
 use seawall_openraft::{Codec, Error, GroupStore, Log, LogOptions, MessagePack};
 
+use crate::support::any_start::AnyStart as _;
 use crate::support::{Nodes, Terms};
 
 type Entry = EntryOf<Nodes>;
@@ -39,7 +40,6 @@ fn entries(range: std::ops::Range<u64>, bytes: usize) -> Vec<Entry> {
 fn small() -> LogOptions {
     LogOptions::new()
         .durable_state_machines(true)
-        .first_start(true)
         .node_id(1)
         .wal(Options::new().segment_size(64 << 10))
         .purge_in_background(64 << 10)
@@ -162,7 +162,7 @@ async fn gaps_are_rejected_and_reported_to_the_callback() {
 #[tokio::test]
 async fn an_append_may_be_larger_than_a_segment() {
     let dir = tempfile::tempdir().unwrap();
-    let log = small().open(dir.path()).unwrap();
+    let log = small().open_or_create(dir.path()).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     let large: Vec<Entry> = (0..40).map(|index| entry(1, 1, index, 3000 + index as usize * 50)).collect();
     let (send, receive) = Nodes::oneshot();
@@ -173,7 +173,7 @@ async fn an_append_may_be_larger_than_a_segment() {
     assert_eq!(log.group_log().group(1).unwrap().durable_end().unwrap(), 40);
     drop((store, log));
 
-    let log = small().open(dir.path()).unwrap();
+    let log = small().open_or_create(dir.path()).unwrap();
     let mut reader = log.group::<Nodes>(1).await.unwrap().get_log_reader().await;
     assert_eq!(reader.try_get_log_entries(0..40).await.unwrap(), large);
 }
@@ -181,7 +181,7 @@ async fn an_append_may_be_larger_than_a_segment() {
 #[tokio::test]
 async fn an_oversized_entry_is_rejected_without_affecting_other_groups() {
     let dir = tempfile::tempdir().unwrap();
-    let log = small().open(dir.path()).unwrap();
+    let log = small().open_or_create(dir.path()).unwrap();
     let mut one = log.group::<Nodes>(1).await.unwrap();
     let mut other = log.group::<Nodes>(2).await.unwrap();
     assert!(one.blocking_append(entries(0..1, 100 << 10)).await.is_err());
@@ -192,7 +192,7 @@ async fn an_oversized_entry_is_rejected_without_affecting_other_groups() {
 #[tokio::test]
 async fn reads_are_limited_by_bytes() {
     let dir = tempfile::tempdir().unwrap();
-    let log = small().max_read_size(10_000).open(dir.path()).unwrap();
+    let log = small().max_read_size(10_000).open_or_create(dir.path()).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     store.blocking_append(entries(0..100, 1000)).await.unwrap();
     store.blocking_append(entries(100..101, 20_000)).await.unwrap();
@@ -256,7 +256,7 @@ async fn a_group_has_one_store_one_codec_and_one_node() {
 #[tokio::test]
 async fn an_idle_group_does_not_pin_segments() {
     let dir = tempfile::tempdir().unwrap();
-    let log = small().open(dir.path()).unwrap();
+    let log = small().open_or_create(dir.path()).unwrap();
     let mut idle = log.group::<Nodes>(1).await.unwrap();
     idle.save_vote(&Vote::new(1, 1)).await.unwrap();
     idle.blocking_append(entries(0..3, 100)).await.unwrap();

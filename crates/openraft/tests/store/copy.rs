@@ -9,6 +9,7 @@ use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall_openraft::{Error, GroupStore, Log, LogOptions};
 
 use crate::support::Nodes;
+use crate::support::any_start::AnyStart as _;
 use crate::support::version::{Entry, Id, Vote, append, at_start, entry, id, read_vote};
 
 /// A group's entries, vote, and committed, purged and last log ids.
@@ -26,10 +27,9 @@ pub fn open(disk: &SimDisk) -> Result<Log, Error> {
     let options = Options::new().segment_size(64 << 10).threads(false).mmap(false);
     LogOptions::new()
         .durable_state_machines(true)
-        .first_start(true)
         .node_id(1)
         .wal(options)
-        .open_on(Arc::new(disk.clone()))
+        .open_or_create_on(Arc::new(disk.clone()))
 }
 
 /// The source store, with more entries than a copy reads at once.

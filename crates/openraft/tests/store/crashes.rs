@@ -23,6 +23,7 @@ use seawall_test_support::crash::sweep::{Form, sweep_seed};
 use seawall_test_support::crash::{Kind, NotOpened, Step, Subject, Wrong};
 
 use crate::support::Nodes;
+use crate::support::any_start::AnyStart as _;
 use crate::support::version::{
     Callback, Entry, Failure, Id, Vote, append, at_start, entry, id, read_vote, truncate_after,
 };
@@ -212,9 +213,7 @@ impl Adapter {
             .mmap(false)
             .threads(false)
             .idle_marker(Duration::from_secs(3600));
-        Adapter {
-            options: LogOptions::new().durable_state_machines(true).first_start(true).node_id(1).wal(wal),
-        }
+        Adapter { options: LogOptions::new().durable_state_machines(true).node_id(1).wal(wal) }
     }
 }
 
@@ -260,7 +259,7 @@ impl Subject for Adapter {
             let io = matches!(&e, Error::Log(seawall::groups::Error::Log(Io { .. } | Poisoned { .. })));
             NotOpened { io, why: e.to_string() }
         };
-        let log = self.options.clone().open_on(disk).map_err(refused)?;
+        let log = self.options.clone().open_or_create_on(disk).map_err(refused)?;
         let mut stores = BTreeMap::new();
         for id in log.groups() {
             stores.insert(id, now(log.group(id)).map_err(refused)?);

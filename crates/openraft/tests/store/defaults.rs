@@ -11,12 +11,13 @@ use seawall_openraft::{Error, GroupStore, Log, LogOptions};
 
 use crate::peers::{Member, Peers, install_snapshot, membership, read_barrier};
 use crate::support::Nodes;
+use crate::support::any_start::AnyStart as _;
 use crate::support::version::{StateMachine, Vote, append, entry, id, read_vote, start};
 
 const TIMEOUT: Option<Duration> = Some(Duration::from_secs(60));
 
 async fn open(disk: &SimDisk, options: LogOptions) -> (Log, GroupStore<Nodes>) {
-    let log = options.first_start(true).node_id(1).open_on(Arc::new(disk.clone())).unwrap();
+    let log = options.node_id(1).open_or_create_on(Arc::new(disk.clone())).unwrap();
     let store = log.group(1).await.unwrap();
     (log, store)
 }

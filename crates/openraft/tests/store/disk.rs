@@ -17,6 +17,7 @@ use seawall_openraft::{Log, LogOptions};
 use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk, quick_dir};
 
 use crate::support::Nodes;
+use crate::support::any_start::AnyStart as _;
 
 fn entry(index: u64, bytes: usize) -> EntryOf<Nodes> {
     EntryOf::<Nodes>::new_normal(LogId::new(LeaderId { term: 1, node_id: 1 }, index), "x".repeat(bytes))
@@ -29,10 +30,9 @@ fn hanging(options: Options) -> (tempfile::TempDir, Log, Arc<Gate>) {
         dir,
         LogOptions::new()
             .durable_state_machines(true)
-            .first_start(true)
             .node_id(1)
             .wal(options)
-            .open_on(disk)
+            .open_or_create_on(disk)
             .unwrap(),
         gate,
     )
@@ -130,13 +130,7 @@ async fn writes_fail_over_to_the_standby() {
     drop((store, log));
 
     let options = Options::new().wait_for_lock(DEADLINE);
-    let log = LogOptions::new()
-        .durable_state_machines(true)
-        .first_start(true)
-        .node_id(1)
-        .wal(options)
-        .open(&first)
-        .unwrap();
+    let log = LogOptions::new().durable_state_machines(true).node_id(1).wal(options).open(&first).unwrap();
     let mut store = log.group::<Nodes>(1).await.unwrap();
     let mut reader = store.get_log_reader().await;
     assert_eq!(reader.read_vote().await.unwrap(), Some(Vote::new(3, 1)));

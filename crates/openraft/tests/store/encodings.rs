@@ -20,6 +20,7 @@ use seawall_test_support::golden::{self as golden, files_in};
 use serde::{Deserialize, Serialize};
 
 use crate::support::Machine;
+use crate::support::any_start::AnyStart as _;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind")]
@@ -75,12 +76,7 @@ fn id(index: u64) -> LogIdOf<Types> {
 }
 
 fn open(dir: &Path) -> Log {
-    LogOptions::new()
-        .first_start(true)
-        .node_id(1)
-        .wal(Options::new().segment_size(32 << 10))
-        .open(dir)
-        .unwrap()
+    LogOptions::new().node_id(1).wal(Options::new().segment_size(32 << 10)).open_or_create(dir).unwrap()
 }
 
 /// A state whose snapshot takes several chunks.

@@ -1,9 +1,11 @@
 //! Only a declared first start creates a log or a group.
 
+use openraft::storage::RaftLogStorage as _;
 use seawall::Options;
 use seawall_openraft::{Error, Log, LogOptions};
 
 use crate::support::Nodes;
+use crate::support::version::{Vote, id};
 
 fn of_node(id: u64) -> LogOptions {
     LogOptions::new().node_id(id)
@@ -45,6 +47,29 @@ async fn the_option_of_the_underlying_log_declares_a_first_start_too() {
     let dir = tempfile::tempdir().unwrap();
     let log = of_node(1).wal(Options::new().create_if_missing(true)).open(&dir).unwrap();
     log.group::<Nodes>(1).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_first_start_is_refused_once_a_group_has_voted_or_committed() {
+    for has_voted in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let log = of_node(1).first_start(true).open(&dir).unwrap();
+        log.group::<Nodes>(1).await.unwrap();
+        let mut store = log.group::<Nodes>(2).await.unwrap();
+        if has_voted {
+            store.save_vote(&Vote::new(1, 3)).await.unwrap();
+        } else {
+            store.save_committed(Some(id(1, 3, 0))).await.unwrap();
+        }
+        log.close().await.unwrap();
+
+        for declared in [of_node(1).first_start(true), of_node(1).wal(Options::new().create_if_missing(true))]
+        {
+            let refused = declared.open(&dir).unwrap_err();
+            assert!(matches!(refused, Error::NotFirstStart { group: 2, .. }), "{refused}");
+        }
+        of_node(1).open(&dir).unwrap().first_start().group::<Nodes>(3).await.unwrap();
+    }
 }
 
 #[test]

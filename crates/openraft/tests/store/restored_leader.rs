@@ -12,6 +12,7 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_openraft::LogOptions;
 use seawall_test_support::gated_disk::HangingDisk;
 
+use crate::support::any_start::AnyStart as _;
 use crate::support::network::{Member, Network};
 use crate::support::{Machine, Nodes};
 
@@ -26,7 +27,7 @@ struct Cluster {
 
 impl Cluster {
     async fn start(&self, id: u64, disk: Arc<dyn Disk>) -> (Member, Machine<Nodes>) {
-        let log = LogOptions::new().first_start(true).node_id(1).open_on(disk).unwrap();
+        let log = LogOptions::new().node_id(1).open_or_create_on(disk).unwrap();
         let store = log.group::<Nodes>(GROUP).await.unwrap();
         let machine = Machine::default();
         let network = self.network.of(GROUP);

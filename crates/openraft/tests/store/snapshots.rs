@@ -10,13 +10,14 @@ use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall_openraft::{DurableSnapshots, Error, GroupStore, Log, LogOptions};
 
 use crate::support::Nodes;
+use crate::support::any_start::AnyStart as _;
 use crate::support::version::{StateMachine, id};
 
 type Wrapped = DurableSnapshots<Nodes, StateMachine>;
 
 fn open_log(disk: &SimDisk) -> Log {
     let options = Options::new().segment_size(64 << 10).threads(false).mmap(false);
-    LogOptions::new().first_start(true).node_id(1).wal(options).open_on(Arc::new(disk.clone())).unwrap()
+    LogOptions::new().node_id(1).wal(options).open_or_create_on(Arc::new(disk.clone())).unwrap()
 }
 
 async fn attach(log: &Log) -> (GroupStore<Nodes>, Wrapped) {
@@ -144,7 +145,7 @@ async fn a_snapshot_is_encrypted_and_survives_a_key_rotation() {
     let dir = tempfile::tempdir().unwrap();
     let open = |keys: &[u8]| {
         let options = Options::new().segment_size(64 << 10).encryption(with_keys(keys));
-        LogOptions::new().first_start(true).node_id(1).wal(options).open(dir.path()).unwrap()
+        LogOptions::new().node_id(1).wal(options).open_or_create(dir.path()).unwrap()
     };
     let log = open(&[1]);
     assert!(snapshot_at(&mut attach(&log).await.1, 10).await);

@@ -9,6 +9,7 @@ use seawall::Options;
 use seawall::io::sim::{Call, Fault, FaultPlan, Trigger};
 use seawall_openraft::{GroupStore, Log, LogOptions};
 
+use crate::support::any_start::AnyStart as _;
 use crate::support::restarted::{End, Restarted};
 use crate::support::version::{entry, id, suite};
 use crate::support::{Nodes, Terms};
@@ -16,7 +17,6 @@ use crate::support::{Nodes, Terms};
 fn options(mmap: bool) -> LogOptions {
     LogOptions::new()
         .durable_state_machines(true)
-        .first_start(true)
         .node_id(1)
         .wal(Options::new().segment_size(256 << 10).mmap(mmap))
         .purge_in_background(256 << 10)
@@ -47,8 +47,8 @@ type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
 #[tokio::test(flavor = "multi_thread")]
 async fn on_fresh_logs_with_and_without_mmap() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let mapped = options(true).open(dirs[0].path()).unwrap();
-    let unmapped = options(false).open(dirs[1].path()).unwrap();
+    let mapped = options(true).open_or_create(dirs[0].path()).unwrap();
+    let unmapped = options(false).open_or_create(dirs[1].path()).unwrap();
     tokio::join!(suite::<Nodes, _, _>(groups(mapped)), suite::<Terms, _, _>(groups(unmapped)));
 }
 
@@ -69,7 +69,7 @@ async fn write(mut store: GroupStore<Nodes>, ended: Arc<AtomicBool>) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn while_99_other_groups_are_written() {
     let dir = tempfile::tempdir().unwrap();
-    let log = options(true).open(dir.path()).unwrap();
+    let log = options(true).open_or_create(dir.path()).unwrap();
     let mut others = Vec::new();
     let ended = Arc::new(AtomicBool::new(false));
     for id in 0..99 {

@@ -20,6 +20,7 @@ use seawall_test_support::way_out::{
 use tokio::runtime::Runtime;
 
 use crate::support::Nodes;
+use crate::support::any_start::AnyStart as _;
 use crate::support::network::{Member, Network};
 use crate::support::version::{StateMachine, append, entry, id};
 
@@ -49,12 +50,8 @@ impl Habits {
 
 impl Layer for Snapshots {
     fn open(self, disk: Arc<dyn Disk>, wal: Options) -> Opened {
-        let log = LogOptions::new()
-            .durable_state_machines(true)
-            .first_start(true)
-            .node_id(1)
-            .wal(wal)
-            .open_on(disk)?;
+        let log =
+            LogOptions::new().durable_state_machines(true).node_id(1).wal(wal).open_or_create_on(disk)?;
         let runtime = Arc::new(tokio::runtime::Builder::new_current_thread().build()?);
         Ok(Box::new(Stores { groups: HashMap::new(), log, snapshots: self, runtime }))
     }

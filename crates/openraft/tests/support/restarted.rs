@@ -9,6 +9,8 @@ use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall_openraft::{GroupStore, Log, LogOptions};
 use tokio::sync::{Mutex, MutexGuard};
 
+use super::any_start::AnyStart as _;
+
 const GROUP: u64 = 7;
 
 /// How the log stops before it is reopened.
@@ -61,7 +63,7 @@ impl<C: RaftTypeConfig> Restarted<C> {
     pub async fn new(options: LogOptions, end: End, faults: FaultPlan) -> Self {
         let disk = SimDisk::new();
         disk.plan(faults.clone());
-        let log = options.clone().open_on(Arc::new(disk.clone())).unwrap();
+        let log = options.clone().first_start(true).open_on(Arc::new(disk.clone())).unwrap();
         let store = Some(log.group(GROUP).await.unwrap());
         Restarted { machine: Arc::new(Mutex::new(Machine { options, end, faults, disk, log, store })) }
     }
@@ -76,7 +78,7 @@ impl<C: RaftTypeConfig> Restarted<C> {
         } else {
             machine.log.close().await.unwrap();
         }
-        machine.log = machine.options.clone().open_on(Arc::new(machine.disk.clone())).unwrap();
+        machine.log = machine.options.clone().open_or_create_on(Arc::new(machine.disk.clone())).unwrap();
         machine.store = Some(machine.log.group(GROUP).await.unwrap());
         machine
     }
