@@ -47,6 +47,10 @@ mod operate_erasing {}
 #[doc = include_str!("../docs/operate/standby-disk.md")]
 mod operate_standby_disk {}
 
+#[cfg(feature = "raft")]
+#[doc = include_str!("../docs/recover/lost-data.md")]
+mod recover_lost_data {}
+
 #[doc = include_str!("../docs/start/log.md")]
 mod start_log {}
 

@@ -14,6 +14,7 @@
 //! | find and repair corruption without waiting | `Group::{scan, known_corrupt, rewrite, mark_corrupt_file, corrupt_file}` |
 //! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `ScrubSchedule` |
 //! | rewrite its own files under a new key | `GroupLog::{current_key, reencrypt_segments}` |
+//! | mark the groups that a restored log creates | `GroupLog::{mark_restored, marked_apply, declare_caught_up}`, `WriteBatch::tombstone` |
 //! | encode its fields and files | `Cursor`, `Put` |
 //! | have the errors of groups among its own | `with_group_errors!`, and the functions that format its messages |
 
@@ -29,6 +30,7 @@ pub(crate) use super::repair::rules::Protocol;
 pub(crate) use super::repair::source::{NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup};
 pub(crate) use super::reserve::{admission::snapshot_file_bytes, sizes::SMALL_SNAPSHOT};
 pub(crate) use super::store::Accept;
+pub(crate) use super::store::new_groups::MarkedApply;
 pub(crate) use super::store::read::is_unreadable;
 pub(crate) use super::table::GroupTable;
 pub(crate) use super::table::known_corruption::FileReference;

@@ -56,7 +56,8 @@ with_group_errors! {
         #[error(
             "{} holds no Raft log. If this member has run before, check the path and that its volume is mounted: it \
              must not start without its votes and entries. Only at its first start, pass the initial members to \
-             `RaftOptions::open_group`, or set `RaftOptions::first_start`",
+             `RaftOptions::open_group`, or set `RaftOptions::first_start`. If its disk is lost, see \
+             docs/recover/lost-data.md",
             dir.display()
         )]
         NoLog {

@@ -555,7 +555,8 @@ fn wrong_directory() -> Vec<Met> {
             undeclared,
             "DIR holds no Raft log. If this member has run before, check the path and that its volume is mounted: it \
              must not start without its votes and entries. Only at its first start, pass the initial members to \
-             `RaftOptions::open_group`, or set `RaftOptions::first_start`",
+             `RaftOptions::open_group`, or set `RaftOptions::first_start`. If its disk is lost, see \
+             docs/recover/lost-data.md",
         ),
         met_in(
             plain.path(),

@@ -13,7 +13,7 @@ use seawall::raft::repair::rules;
 use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions};
 use seawall::repair::{Choice, Consent, Diagnosis, Only, Plan, Request};
 use seawall_test_support::damage::files_of;
-use seawall_test_support::raft::{conf, entry, hard};
+use seawall_test_support::raft::{conf, entry, hard, snapshot};
 use seawall_test_support::search::sized;
 
 const GROUP: u64 = 7;
@@ -135,7 +135,8 @@ fn ten_thousand_groups_share_the_syncs_of_their_marks() {
     let of_one = syncs_of_open(1);
     assert!(of_one > 0);
     let of_all = syncs_of_open(10_000);
-    assert!(of_all <= of_one + 4, "{of_all} syncs, and {of_one} for one group");
+    // The marks and keys of all groups take a megabyte, which fills the first, small segment.
+    assert!(of_all <= of_one + 20, "{of_all} syncs, and {of_one} for one group");
 }
 
 #[test]
@@ -161,6 +162,117 @@ fn the_marks_of_earlier_releases_become_the_mark() {
     let state = log.group(GROUP).unwrap().recovered();
     assert_eq!((state.forgotten.map(|it| (it.index, it.term)), state.term), (Some((300, 7)), 7));
     assert_eq!(log.get(GROUP, b"\xff\xffseawall/claims").unwrap(), None);
+}
+
+#[test]
+fn the_backup_of_an_earlier_release_is_marked() {
+    let backup = SimDisk::new();
+    voted(&SimDisk::new()).backup_on(on(&backup)).unwrap();
+    backup.take("lost-data");
+    assert_marked_despite_crashes(&backup);
+    open(&backup).unmark(|_| true).unwrap();
+    assert!(!is_marked(&open(&backup.kill()), GROUP));
+
+    // In a log that has been used, the file is for the consumers of streams.
+    let disk = SimDisk::new();
+    voted(&disk).close().unwrap();
+    disk.put("rewound", []);
+    assert!(!is_marked(&open(&disk), GROUP));
+}
+
+/// Whether each call that creates a group marks it, after a power failure.
+fn marks_new_groups(disk: &SimDisk) -> bool {
+    let log = open(&disk.crash(CrashStyle::LoseAll));
+    log.create_group(100, conf(&[1, 2, 3])).unwrap();
+    log.create_group_behind(101, snapshot(5, 1, &[1, 2, 3]).get_metadata()).unwrap();
+    let mut batch = log.batch();
+    batch.create_group(102, &conf(&[])).unwrap();
+    batch.install_snapshot(102, &snapshot(5, 1, &[1, 2, 3])).unwrap();
+    log.commit(batch).unwrap();
+    log.create_hosted_group(103).unwrap();
+    assert!(!is_marked(&log, 103), "a host takes a new replica id instead");
+    let marked = is_marked(&log, 100);
+    assert_eq!([is_marked(&log, 101), is_marked(&log, 102)], [marked; 2]);
+    marked
+}
+
+#[test]
+fn new_groups_are_marked_until_each_restored_group_is_unmarked_or_removed() {
+    let original = voted(&SimDisk::new());
+    original.create_group(8, conf(&[1, 2, 3])).unwrap();
+    let disk = SimDisk::new();
+    original.backup_on(on(&disk)).unwrap();
+    let log = open(&disk);
+    log.create_group(9, conf(&[1, 2, 3])).unwrap();
+    log.declare_caught_up().unwrap();
+    log.unmark(|group| group == GROUP).unwrap();
+    assert!(marks_new_groups(&disk));
+    log.remove_group(8).unwrap();
+    assert!(!marks_new_groups(&disk) && is_marked(&log, 9));
+    assert_eq!(log.scan(KeyScope::Log, .., ScanOrder::Ascending, 10).unwrap(), []);
+}
+
+#[test]
+fn a_log_without_groups_marks_new_ones_until_that_is_ended() {
+    let losses: [fn(&SimDisk) -> RaftLog; 3] = [
+        |disk| RaftOptions::new().lost_disk(true).wal(wal()).open_on(on(disk)).unwrap(),
+        |disk| {
+            let log = open(disk);
+            log.declare_restored().unwrap();
+            log
+        },
+        |disk| {
+            open(&SimDisk::new()).backup_on(on(disk)).unwrap();
+            open(disk)
+        },
+    ];
+    let ends: [fn(&RaftLog); 2] =
+        [|log| log.declare_caught_up().unwrap(), |log| drop(log.unmark(|_| true).unwrap())];
+    for lose in losses {
+        for end in ends {
+            let disk = SimDisk::new();
+            let log = lose(&disk);
+            log.create_group(GROUP, conf(&[1, 2, 3])).unwrap();
+            assert_eq!(log.unmark(|group| group == GROUP).unwrap(), [GROUP]);
+            assert!(marks_new_groups(&disk));
+            end(&log);
+            assert!(!marks_new_groups(&disk));
+        }
+    }
+}
+
+#[test]
+fn no_crash_leaves_an_unmarked_log_on_a_lost_disk() {
+    let start = |disk: &SimDisk| RaftOptions::new().lost_disk(true).wal(wal()).open_on(on(disk));
+    let whole = SimDisk::new();
+    let _log = start(&whole).unwrap();
+    for call in (0..=whole.calls()).step_by(sized(3, 1)) {
+        let disk = SimDisk::new();
+        disk.plan(FaultPlan::power_off_at(call));
+        drop(start(&disk));
+        for style in [CrashStyle::LoseAll, CrashStyle::KeepAll] {
+            let disk = disk.crash(style);
+            if RaftOptions::new().wal(wal()).open_on(on(&disk)).is_err() {
+                start(&disk).unwrap();
+            }
+            assert!(marks_new_groups(&disk), "call {call}");
+        }
+    }
+}
+
+#[test]
+fn a_lost_disk_needs_no_members_and_its_flag_may_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let start =
+        || RaftOptions::new().lost_disk(true).wal(wal()).open_group(dir.path().join("log"), GROUP, None);
+    let log = start().unwrap().log();
+    assert!(is_marked(&log, GROUP));
+    log.unmark(|_| true).unwrap();
+    // A refused open leaves the running log alone.
+    start().unwrap_err();
+    assert!(!dir.path().join("log/lost-data").exists());
+    drop(log);
+    assert!(start().unwrap().recovered().forgotten.is_some());
 }
 
 #[test]

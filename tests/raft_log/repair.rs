@@ -730,7 +730,11 @@ fn a_group_that_a_truncation_discards_has_lost_data_when_it_is_created_again() {
     let log = open(&disk.crash(CrashStyle::LoseAll)).unwrap();
     let has_lost_data = |id| log.create_group(id, conf(&[1, 2])).unwrap().recovered().forgotten.is_some();
     assert!(has_lost_data(8));
-    assert!(!has_lost_data(9));
+    // Only the discarded group is still marked once the other groups have caught up.
+    assert!(has_lost_data(9));
+    log.remove_group(8).unwrap();
+    log.unmark(|group| group != 8).unwrap();
+    assert!(has_lost_data(8) && !has_lost_data(10));
 }
 
 /// Whether group 2 has lost data from the start if it is created with these voters.

@@ -5,6 +5,7 @@ pub(super) mod group;
 pub(super) mod keys;
 pub(super) mod log;
 mod marks;
+mod restored;
 pub(super) mod retention_lookup;
 pub(super) mod scrub;
 pub(super) mod scrubber;

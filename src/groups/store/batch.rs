@@ -24,6 +24,8 @@ use crate::groups::types::field::Field;
 use crate::groups::types::group_tombstone::GroupTombstone;
 use crate::groups::types::key_types::{KeyLimit, KeyScope, MAX_KEY_LEN, MAX_VALUE_LEN, counted_size};
 use crate::groups::types::position::Position;
+use crate::groups::types::raft_signature::MARK;
+use crate::groups::types::restore_key::{self, RestoreKey};
 use crate::groups::types::state::{EntryKind, Root, Start, State};
 use crate::groups::types::stream_owner::{Owner, VALUE, new_state, random_id};
 use crate::groups::types::stream_tag::{self, Role, Tag, end_offset};
@@ -129,7 +131,8 @@ impl WriteBatch {
         let nth = self.existing(group)?;
         self.staged.records.push_labelled(label(Kind::Removed, group, Position::default()), &[]);
         self.staged.at_mut(nth)?.draft.remove();
-        self.staged.note(nth, &Change::Remove, Touched::LOG_AND_PURGE)
+        self.staged.note(nth, &Change::Remove, Touched::LOG_AND_PURGE)?;
+        self.delete_restore_key(RestoreKey::Group(group))
     }
 
     /// Like [`WriteBatch::remove_group`], for a Raft group, which leaves a tombstone if it has had
@@ -151,14 +154,17 @@ impl WriteBatch {
     }
 
     /// The tombstone that a new group with this id would follow, even if this batch has left it.
+    /// It has lost data too while the log marks its new groups.
     #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn tombstone(&mut self, group: u64) -> Result<GroupTombstone> {
         self.store.check_opener()?;
         let stored = self.stored_tombstone(group)?;
-        match self.staged.nth_of(group) {
-            Some(nth) => Ok(GroupTombstone::of(&self.staged_state(nth)?, stored)),
-            None => Ok(stored),
-        }
+        let mut tombstone = match self.staged.nth_of(group) {
+            Some(nth) => GroupTombstone::of(&self.staged_state(nth)?, stored),
+            None => stored,
+        };
+        tombstone.has_lost_data |= self.store.marks_new_groups()?;
+        Ok(tombstone)
     }
 
     fn stored_tombstone(&self, group: u64) -> Result<GroupTombstone> {
@@ -169,6 +175,19 @@ impl WriteBatch {
         // The application's keys must not keep a group from being removed or marked.
         self.allow_exceeding_key_limit();
         self.put(KeyScope::Log, &GroupTombstone::key(group), &tombstone.encode())
+    }
+
+    pub(in crate::groups) fn put_restore_key(&mut self, key: RestoreKey) -> Result<()> {
+        self.allow_exceeding_key_limit();
+        self.put(KeyScope::Log, &key.encode(), restore_key::VALUE)
+    }
+
+    /// Stages nothing if the log lacks the key.
+    pub(in crate::groups) fn delete_restore_key(&mut self, key: RestoreKey) -> Result<()> {
+        if self.store.has_restore_key(key) {
+            self.delete(KeyScope::Log, &key.encode())?;
+        }
+        Ok(())
     }
 
     /// Starts appending consecutive entries at `first`. Existing entries from the first new one on
@@ -296,7 +315,11 @@ impl WriteBatch {
         if field == stream_tag::FIELD {
             self.check_tag(nth, Tag::of(at, bytes))?;
         }
-        self.set_stored(nth, field, at, bytes)
+        self.set_stored(nth, field, at, bytes)?;
+        if field == MARK && bytes.is_empty() {
+            self.delete_restore_key(RestoreKey::Group(group))?;
+        }
+        Ok(())
     }
 
     /// Stages a value for a key of a group, or of [`KeyScope::Log`]. The key stays until it is

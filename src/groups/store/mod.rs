@@ -3,6 +3,7 @@
 //! See [ordering](crate::groups#order) for when a batch validates and updates this state.
 
 pub(super) mod batch;
+pub(super) mod new_groups;
 pub(super) mod read;
 pub(super) mod shrinking;
 mod submission;
@@ -29,6 +30,7 @@ use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::SegmentReader;
 use crate::{Error as LogError, Lsn, Options, Summarizer, Wal};
+use new_groups::MarkedApply;
 use shrinking::Shrinking;
 
 /// The log and its groups.
@@ -41,6 +43,7 @@ pub(in crate::groups) struct Store {
     pub(in crate::groups) memory: BatchMemory,
     pub(in crate::groups) shrinking: Shrinking,
     pub(in crate::groups) reserve: ReserveLedger,
+    pub(in crate::groups) marked_apply: MarkedApply,
     /// An advisory lock with which a batch that keeps losing conflicts pauses other writers. See
     /// [`GroupLog::turnstile`](crate::groups::GroupLog::turnstile).
     pub(in crate::groups) turnstile: RwLock<()>,
@@ -158,6 +161,7 @@ impl Store {
             memory,
             shrinking: Shrinking::default(),
             reserve: ReserveLedger::default(),
+            marked_apply: MarkedApply::default(),
             turnstile: RwLock::default(),
             is_raft_directory: AtomicBool::new(false),
             purging: Mutex::default(),

@@ -10,6 +10,7 @@ pub(super) mod position;
 pub(super) mod primitives;
 pub(super) mod problem;
 pub(super) mod raft_signature;
+pub(super) mod restore_key;
 pub(super) mod state;
 pub(crate) mod stream_owner;
 pub(crate) mod stream_tag;

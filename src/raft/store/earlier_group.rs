@@ -2,7 +2,7 @@
 //!
 //! | the new group | starts |
 //! |---|---|
-//! | follows one that has lost data | marked, until it has caught up with a leader of that term or a later one |
+//! | follows one that has lost data, or is created while a restored log catches up | marked, until it has caught up with a leader of that term or a later one |
 //! | is founded with this member | above the earlier term |
 //! | joins, or begins after an entry | without that term, or it would ignore a leader with a lower one |
 //!

@@ -17,22 +17,19 @@ use super::options::RaftOptions;
 use super::raft_engine_files::holds_only_raft_engine;
 use super::raft_shared::{RaftShared, references};
 use super::snapshot;
-use super::state::{Fixed, Forgotten, SnapshotPolicy, SnapshotRef};
+use super::state::{Fixed, SnapshotPolicy, SnapshotRef};
 use super::storage::GroupStorage;
 use super::submit_async::Submitting;
 use super::validate_batch;
-use crate::groups::{Position, PurgeReport, Space};
+use crate::groups::{GroupTombstone, Position, PurgeReport, Space};
 use crate::inspect::masked_disk::MaskedDisk;
 use crate::io::Disk;
 use crate::raft::error::{Error, Result};
 use crate::repair::OfflineLog;
 use crate::{
-    BackupReport, BatchLsns, Capture, FilesBeside, Flush, LogView, Options, Source, SubmitOptions, Ticket,
-    TrySubmitError, Wait, Wal,
+    BackupReport, BatchLsns, Capture, FilesBeside, Flush, LogView, LostData, Options, Source, SubmitOptions,
+    Ticket, TrySubmitError, Wait, Wal,
 };
-
-/// Number of groups that `declare_restored` marks as restored from a backup in one batch.
-const DECLARED_TOGETHER: usize = 1000;
 
 /// All Raft groups of one node, in one log.
 ///
@@ -114,8 +111,8 @@ impl RaftLog {
     /// with one sync.
     ///
     /// If the log has had a group with this id, a founding member starts above that group's last
-    /// term. If a repair has dropped that group, the new one starts as one that has lost data
-    /// (`docs/recover/lost-data.md`).
+    /// term. The new group starts as one that has lost data (`docs/recover/lost-data.md`) if a
+    /// repair has dropped that group, and while a restored log catches up.
     ///
     /// # Errors
     /// [`Error::GroupExists`]; [`Error::Log`], also in a log that a host of `seawall-replica` may
@@ -178,16 +175,28 @@ impl RaftLog {
             validate_batch::check_start_after(id, after, conf)?;
         }
         let log = self.shared.log();
-        let fixed = Fixed::starting_after(after, self.shared.providers().policy());
-        let fixed = initial_state(fixed, conf, self.node_id(), log.tombstone(id)?);
         let mut batch = log.batch();
+        let fixed = Fixed::starting_after(after, self.shared.providers().policy());
+        let fixed = initial_state(fixed, conf, self.node_id(), batch.tombstone(id)?);
         batch.create_group(id, Some(after), state_fields::encode(&fixed, conf))?;
         drop(log.submit_with(batch, Flush::WithNext)?);
         self.group(id).ok_or(Error::NoSuchGroup { group: id })
     }
 
     fn create(&self, id: u64, after: Position, fixed: &Fixed, conf: &ConfState) -> Result<GroupStorage> {
-        let fixed = initial_state(*fixed, conf, self.node_id(), self.shared.log().tombstone(id)?);
+        let earlier = self.shared.log().batch().tombstone(id)?;
+        self.create_after(earlier, id, after, fixed, conf)
+    }
+
+    fn create_after(
+        &self,
+        earlier: GroupTombstone,
+        id: u64,
+        after: Position,
+        fixed: &Fixed,
+        conf: &ConfState,
+    ) -> Result<GroupStorage> {
+        let fixed = initial_state(*fixed, conf, self.node_id(), earlier);
         let group =
             self.shared.log().create_group_with(id, Some(after), state_fields::encode(&fixed, conf))?;
         Ok(GroupStorage::new(self.shared.clone(), group))
@@ -421,7 +430,8 @@ impl RaftLog {
     /// Call it before starting any node. A backup or an archive needs no such call. It applies
     /// [`NodeConfig::restored_from_backup`](crate::raft::NodeConfig::restored_from_backup) to all
     /// groups at once: their replicas follow, but neither vote nor campaign until they have caught
-    /// up. Returns the groups that were marked.
+    /// up. Returns the groups that were marked. Until all of those have caught up, new groups
+    /// start marked too. In a log without groups, that lasts until [`RaftLog::declare_caught_up`].
     ///
     /// Groups in which this node is the only voter are not marked, because they have no peer to
     /// catch up from. If all replicas of a group were restored, use
@@ -431,7 +441,6 @@ impl RaftLog {
     /// [`Error::Log`].
     pub fn declare_restored(&self) -> Result<Vec<u64>> {
         let mut declared = Vec::new();
-        let mut batch = self.batch();
         for id in self.groups() {
             let Some(group) = self.group(id) else { continue };
             let recovered = group.recovered();
@@ -442,22 +451,34 @@ impl RaftLog {
             if !members.voters.is_empty() && voters.all(|voter| Some(*voter) == member) {
                 continue;
             }
-            batch.set_forgotten(id, Some(Forgotten::declared(&recovered)))?;
             declared.push(id);
-            if declared.len() % DECLARED_TOGETHER == 0 {
-                self.commit(std::mem::replace(&mut batch, self.batch()))?;
-            }
         }
-        self.commit(batch)?;
+        self.shared.log().mark_restored(&declared)?;
         Ok(declared)
     }
 
+    /// Declares that a log that began [empty after a loss](RaftOptions::lost_disk) has created
+    /// every group that this member had, so that later groups start unmarked. The groups that are
+    /// marked stay so until they have caught up. The call does nothing in any other log.
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    pub fn declare_caught_up(&self) -> Result<()> {
+        Ok(self.shared.log().declare_caught_up()?)
+    }
+
     /// Accepts a loss of data: see [`GroupLog::unmark`](crate::groups::GroupLog::unmark).
+    /// Choosing every id, with `|_| true`, also does [`RaftLog::declare_caught_up`].
     ///
     /// # Errors
     /// [`Error::Log`].
     pub fn unmark(&self, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>> {
-        Ok(self.shared.log().unmark(chosen)?)
+        let unmarked = self.shared.log().unmark(&chosen)?;
+        // A choice of single groups says nothing about the groups that the log has yet to create.
+        if chosen(0) && chosen(u64::MAX) {
+            self.declare_caught_up()?;
+        }
+        Ok(unmarked)
     }
 }
 
@@ -494,7 +515,7 @@ impl RaftLog {
     /// Completes an open. Groups that may have lost data are marked before anyone can start them.
     fn opened(shared: RaftShared) -> Result<RaftLog> {
         let log = RaftLog { shared };
-        log.shared.log().mark_after_loss()?;
+        log.shared.log().note_loss()?;
         mark_claimed_groups(&log)?;
         Ok(log)
     }
@@ -510,7 +531,7 @@ impl RaftLog {
         }
         let nothing = Position::default();
         let fixed = Fixed::starting_after(nothing, self.shared.providers().policy());
-        self.create(id, nothing, &fixed, &ConfState::default())
+        self.create_after(self.shared.log().tombstone(id)?, id, nothing, &fixed, &ConfState::default())
     }
 
     pub(in crate::raft) fn shared(&self) -> &RaftShared {
@@ -557,6 +578,8 @@ impl RaftOptions {
     /// Passing `initial_members` declares a [first start](RaftOptions::first_start): the log and
     /// the group are created, unless they exist. That fails once this group has voted or committed.
     /// At any other start, pass `None`, so that a missing log or group is an error.
+    /// After a [lost disk](RaftOptions::lost_disk), a missing group is created without members, and
+    /// learns them from its leader.
     ///
     /// [`GroupStorage::log`] returns the log, with its other groups.
     ///
@@ -569,6 +592,7 @@ impl RaftOptions {
         group: u64,
         initial_members: Option<ConfState>,
     ) -> Result<GroupStorage> {
+        let has_lost_disk = self.has_lost_disk();
         // Only this group must be unused, because it may be added to a log whose others have run.
         let log = self.create_by_default().first_start(initial_members.is_some()).open(dir)?;
         match (log.group(group), initial_members) {
@@ -578,6 +602,7 @@ impl RaftOptions {
                 Ok(storage)
             }
             (None, Some(members)) => log.create_group(group, members),
+            (None, None) if has_lost_disk => log.create_group(group, ConfState::default()),
             (None, None) => Err(Error::NoSuchGroup { group }),
         }
     }
@@ -591,9 +616,16 @@ impl RaftOptions {
             return Err(Error::RaftEngineDirectory { dir: disk.path().to_owned() });
         }
         let is_first_start = self.declares_first_start()?;
+        let has_lost_disk = self.has_lost_disk();
+        if has_lost_disk {
+            LostData::set_before_creation(&disk)?;
+        }
         let log = self.open_even_if_migrating(disk)?;
         if in_progress_file::is_set(&**log.wal().disk())? {
             return Err(Error::MigrationUnfinished { dir: log.wal().disk().path().to_owned() });
+        }
+        if has_lost_disk && !log.wal().recovery().created {
+            log.declare_restored()?;
         }
         if is_first_start {
             check_log_is_unused(&log)?;

@@ -20,6 +20,7 @@ pub struct RaftOptions {
     first_start: Option<bool>,
     /// Whether the caller has its own protection against a missing log.
     creates_by_default: bool,
+    has_lost_disk: bool,
     groups: GroupOptions,
     snapshot_chunk: u32,
     snapshots: SnapshotPolicy,
@@ -50,6 +51,7 @@ impl RaftOptions {
             node_id: None,
             first_start: None,
             creates_by_default: false,
+            has_lost_disk: false,
             groups: GroupOptions::new(),
             snapshot_chunk: SNAPSHOT_CHUNK,
             snapshots: SnapshotPolicy::Kept,
@@ -81,6 +83,27 @@ impl RaftOptions {
     pub fn first_start(mut self, yes: bool) -> Self {
         self.first_start = Some(yes);
         self
+    }
+
+    /// Declares that this member has lost its log, and keeps its id. The open creates an empty log,
+    /// in which every group starts marked: under a `ReadyLoop` or a `Node`, it follows its leader,
+    /// but neither votes nor campaigns until it has caught up (`docs/recover/lost-data.md`). A
+    /// majority of each group's voters must still have their data.
+    ///
+    /// The log cannot tell which groups it had, so it marks all that it creates, also after a
+    /// restart, until [`RaftLog::declare_caught_up`](crate::raft::RaftLog::declare_caught_up).
+    ///
+    /// Take the value from the operator, for example from a flag `--lost-disk`. An existing log is
+    /// [declared restored](crate::raft::RaftLog::declare_restored), so an interrupted start can be
+    /// repeated.
+    #[must_use]
+    pub fn lost_disk(mut self, yes: bool) -> Self {
+        self.has_lost_disk = yes;
+        self
+    }
+
+    pub(super) fn has_lost_disk(&self) -> bool {
+        self.has_lost_disk
     }
 
     /// Options for the underlying write-ahead log. The Raft log overrides two of them: the owner
@@ -201,6 +224,7 @@ impl RaftOptions {
         let mut below = self.groups.below().clone();
         below.has_snapshot_files = true;
         let below = match self.first_start {
+            _ if self.has_lost_disk => below.create_if_missing(true),
             Some(yes) => below.create_if_missing(yes),
             None => below.create_by_default(self.creates_by_default),
         };

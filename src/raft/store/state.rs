@@ -72,9 +72,9 @@ impl Default for Snapshots {
 /// The position that a replica must reach before it votes again, after it has lost acknowledged
 /// data (guarantee W16 in `docs/reference/guarantees.md`).
 ///
-/// The restriction ends when the log is committed and durable up to `index`, or holds a committed
-/// entry of a term above `term`. The leader of such a term was elected without this replica, so its
-/// log has every previously committed entry.
+/// The restriction ends when the log is durable and applied up to `index`, or up to an entry of a
+/// term above `term`. The leader of such a term was elected without this replica, so its log has
+/// every previously committed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]

@@ -48,6 +48,11 @@ impl History {
         self.numbers.iter().fold(u64::from(self.is_rewound), |all, number| all ^ number)
     }
 
+    /// Whether the next open begins a new history.
+    pub(super) fn is_rewound(&self) -> bool {
+        self.is_rewound
+    }
+
     /// Whether the directory has a history file.
     pub(crate) fn is_tracked(&self) -> bool {
         !self.numbers.is_empty()

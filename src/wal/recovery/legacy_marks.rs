@@ -5,14 +5,17 @@
 //! | `restored` | an archive's restore | any group has lost data, unless the file holds an LSN that the log has reached |
 //! | `dropped-group-7.term-5.…` | a repair | that group was discarded |
 //! | `replica/truncated` | a repair of a host's log | any group has lost data |
+//! | `rewound`, without a reserve or a history | a backup, from 4c428eef on | any group has lost data |
 
 use std::io::ErrorKind;
 
+use super::history::History;
 use super::lost_data::{HOST_DIRECTORY, LostData};
 use crate::error::{Error, Result};
 use crate::format::TEMPORARY;
 use crate::io::{Access, Disk, read_full_at, sync_names, write_all_at};
 use crate::lsn::Lsn;
+use crate::wal::segment::RESERVE_FILE;
 
 pub(crate) const RESTORED: &str = "restored";
 const DROPPED_PREFIX: &str = "dropped-group-";
@@ -21,6 +24,13 @@ const TRUNCATED: &str = "truncated";
 /// Whether a file with this name records that a repair has dropped a group.
 pub(crate) fn is_drop_mark(name: &str) -> bool {
     name.starts_with(DROPPED_PREFIX) && !name.ends_with(TEMPORARY)
+}
+
+/// Whether these are the files of a backup that has never been opened. Its first open creates the
+/// reserve, and renames `rewound`. A repair writes that file only beside a history.
+pub(super) fn is_unopened_backup(names: &[String]) -> bool {
+    let history = History::of(names);
+    history.is_rewound() && !history.is_tracked() && !names.iter().any(|name| name == RESERVE_FILE)
 }
 
 pub(super) fn read(disk: &dyn Disk, names: &[String], end: Lsn) -> Result<LostData> {

@@ -17,11 +17,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::sync::Arc;
 
 use super::legacy_marks;
 use crate::error::{Error, Result};
+use crate::format::superblock::FILE_NAME;
 use crate::format::{TEMPORARY, crc32};
-use crate::io::{Access, Disk, names, read_exact_at, sync_names, write_all_at};
+use crate::io::{Access, Dirs, Disk, Side, names, read_exact_at, sync_names, write_all_at};
 use crate::lsn::Lsn;
 use crate::util::size_conversions::in_memory;
 use crate::wal::segment::create_mark;
@@ -52,6 +54,14 @@ impl LostData {
     /// [`Error::Io`].
     pub fn set(primary: &dyn Disk) -> Result<()> {
         create_mark(primary, LOST_DATA)
+    }
+
+    /// Like [`LostData::set`], if `disk` has no log yet, so that no crash leaves the new log without
+    /// the fact. An existing log may be in use, and is left alone.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn set_before_creation(disk: &Arc<dyn Disk>) -> Result<()> {
+        let primary = Dirs::of(disk).at(Side::Primary);
+        if names(&*primary)?.iter().any(|name| name == FILE_NAME) { Ok(()) } else { LostData::set(&*primary) }
     }
 
     /// Like [`LostData::set`], if these groups may be gone afterwards. If there is no space for
@@ -107,12 +117,13 @@ impl LostData {
         Ok(LostData::is_set(disk)? || legacy_marks::is_host_truncated(disk)?)
     }
 
-    /// Whether the file exists.
+    /// Whether the file exists, or the next open will create it for an earlier release's backup.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn is_set(disk: &dyn Disk) -> Result<bool> {
-        Ok(names(disk)?.iter().any(|name| name == LOST_DATA))
+        let names = names(disk)?;
+        Ok(names.iter().any(|name| name == LOST_DATA) || legacy_marks::is_unopened_backup(&names))
     }
 
     /// Whether a host of `seawall-replica` has run on the log.

@@ -80,7 +80,7 @@ use crate::format::segment::{Predecessor, has_room};
 use crate::format::superblock::{FILE_NAME, Superblock};
 use crate::format::{VERSION, encrypted};
 use crate::io::file_cache::FileCache;
-use crate::io::{Access, Dirs, Disk, File as _, Side, StandbyDir, sync_names};
+use crate::io::{Access, Dirs, Disk, File as _, Side, StandbyDir, names, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::trace::span;
 use crate::wal::observe::recovery_report::Recovery;
@@ -270,8 +270,10 @@ impl Opened {
     /// Records a loss that recovery has found, makes the superblock safe to update, and removes
     /// temporary files. Must be called before the first change to the directory.
     fn make_ready_for_changes(&mut self, dirs: &Dirs) -> Result<()> {
-        if self.report.has_flipped_bit() || self.report.lost_standby.is_some() {
-            LostData::set(&*dirs.at(Side::Primary))?;
+        let primary = dirs.at(Side::Primary);
+        let is_backup = self.history.is_rewound() && legacy_marks::is_unopened_backup(&names(&*primary)?);
+        if is_backup || self.report.has_flipped_bit() || self.report.lost_standby.is_some() {
+            LostData::set(&*primary)?;
         }
         with_reserve_fallback(dirs, &mut self.superblock, SuperblockFile::settle)?;
         remove_temporaries(dirs.disk(), &std::mem::take(&mut self.temporaries))?;

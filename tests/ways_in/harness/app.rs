@@ -14,6 +14,9 @@ pub type Commands = BTreeMap<u64, Vec<u8>>;
 /// Sees each command before it is applied. An error fails the apply.
 pub type Hook = Box<dyn FnMut(&Entry) -> Outcome>;
 
+/// Sees the state machine after each snapshot that it has restored.
+pub type RestoreHook = Box<dyn FnMut(&Commands)>;
+
 pub struct App {
     pub id: u64,
     pub commands: Commands,
@@ -25,6 +28,7 @@ pub struct App {
     /// Whether the way in has said that this member was removed.
     pub is_removed: bool,
     pub before_apply: Option<Hook>,
+    pub after_restore: Option<RestoreHook>,
 }
 
 impl App {
@@ -37,6 +41,7 @@ impl App {
             outbox: Vec::new(),
             is_removed: false,
             before_apply: None,
+            after_restore: None,
         }
     }
 
@@ -60,6 +65,9 @@ impl App {
         self.commands = decode(data);
         self.applied = index;
         self.restores += 1;
+        if let Some(hook) = &mut self.after_restore {
+            hook(&self.commands);
+        }
     }
 
     /// The data of a streamed snapshot is in the group's file.

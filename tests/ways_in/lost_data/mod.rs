@@ -5,15 +5,17 @@
 //! command, so that its vote would let member 3 replace it. The checks look at the messages that
 //! member 2 sends and at the commands that it has, not at its mark.
 //!
-//! Each seed takes every way to lose it: a backup, an archive, each repair that discards data, an
-//! undo, a flipped bit, a lost standby, a removed group, an empty directory, another member's
-//! directory, and a disk image that a peer's message reveals. The member then starts with the
-//! default options, and its power fails while it starts and while it catches up. It must never vote
-//! twice in a term. Afterwards its mark must end, and every member must have every command.
+//! Each seed takes every way to lose it: a backup, also of an earlier release, an archive, each
+//! repair that discards data, an undo, a flipped bit, a lost standby, a removed group, an empty
+//! directory, a declared loss of the disk, another member's directory, and a disk image that a
+//! peer's message reveals. The member then starts with the default options, and its power fails
+//! while it starts and while it catches up. It must never vote twice in a term. Afterwards its mark
+//! must end, and every member must have every command.
 //!
 //! A bare `RawNode` must be refused instead. The member then follows the refusal's advice, and
 //! catches up under a `ReadyLoop`, while its peers keep their own loops.
 
+mod new_groups;
 mod ways;
 
 use std::cell::Cell;
@@ -429,7 +431,12 @@ fn run(way_in: WayIn, way: Way, rng: &mut Rng) {
         return;
     }
     let mut episode = Episode::new(way_in, Rng::new(rng.draw()));
-    let disk = lose(way, &mut episode, rng);
+    let mut disk = lose(way, &mut episode, rng);
+    if way == Way::LostDisk {
+        let declare = |disk: &SimDisk| drop(options().lost_disk(true).open_on(on(disk)).unwrap());
+        disk = crash_and_retry(&disk, rng, declare);
+        declare(&disk);
+    }
     episode.disks.insert(VICTIM, disk.clone());
     if way == Way::RemovedThenJoined || (way != Way::RemovedThenFounded && rng.below(2) == 0) {
         episode.initial_members.clear();

@@ -41,9 +41,13 @@ pub enum Way {
     OtherDirectory,
     /// An older disk image, which only a peer's message reveals.
     PeersProof,
+    /// A backup by a release that did not write the file `lost-data`.
+    BackupOfEarlierRelease,
+    /// An empty directory, on which the member declares the loss.
+    LostDisk,
 }
 
-const WAYS: [Way; 17] = [
+const WAYS: [Way; 19] = [
     Way::Backup,
     Way::Archive,
     Way::ArchiveOfDroppedGroup,
@@ -61,6 +65,8 @@ const WAYS: [Way; 17] = [
     Way::EmptyDirectory,
     Way::OtherDirectory,
     Way::PeersProof,
+    Way::BackupOfEarlierRelease,
+    Way::LostDisk,
 ];
 
 /// Runs `case` for every way with every seed.
@@ -154,7 +160,7 @@ pub fn lose<V: Victim>(way: Way, victim: &mut V, rng: &mut Rng) -> SimDisk {
     victim.start(on(&disk));
     victim.acknowledge("in a later segment");
     let earlier_copy = match way {
-        Way::Backup => victim.backup(),
+        Way::Backup | Way::BackupOfEarlierRelease => victim.backup(),
         Way::Archive => archive_and_restore(victim),
         _ => disk.kill(),
     };
@@ -173,7 +179,11 @@ pub fn lose<V: Victim>(way: Way, victim: &mut V, rng: &mut Rng) -> SimDisk {
     match way {
         Way::Backup | Way::Archive | Way::PeersProof => return earlier_copy,
         Way::RemovedThenFounded | Way::RemovedThenJoined => return crashed,
-        Way::EmptyDirectory => return SimDisk::new(),
+        Way::BackupOfEarlierRelease => {
+            earlier_copy.take("lost-data");
+            return earlier_copy;
+        }
+        Way::EmptyDirectory | Way::LostDisk => return SimDisk::new(),
         Way::OtherDirectory => return victim.other_directory(),
         Way::FlippedBit => {
             flip_a_bit(&crashed, rng);

@@ -99,7 +99,7 @@ impl Log {
             return Err(Error::NoLog { dir: dir.to_owned() });
         }
         let groups = opened?;
-        groups.mark_after_loss()?;
+        groups.note_loss()?;
         if is_first_start {
             check_is_unused(&groups)?;
         }
@@ -202,7 +202,9 @@ impl Log {
 
     /// Stages the creation of a group.
     fn creation(&self, mut batch: WriteBatch, id: u64, kind: &str, codec: &str) -> Result<WriteBatch> {
-        if kind != SNAPSHOT && self.groups.tombstone(id)?.has_lost_data {
+        // A restored log creates the group marked, so that the operator can unmark it by its id.
+        let starts_marked = kind != SNAPSHOT && self.groups.marks_new_groups()?;
+        if kind != SNAPSHOT && !starts_marked && self.groups.tombstone(id)?.has_lost_data {
             return Err(self.lost_data(id));
         }
         // A new group must not inherit the snapshot of an earlier one with the same id.
@@ -211,6 +213,9 @@ impl Log {
         }
         let state = State::new().with(CODEC, Position::default(), [kind, codec].concat().as_bytes());
         batch.create_group(id, None, state)?;
+        if starts_marked {
+            batch.mark(id, &State::new())?;
+        }
         Ok(batch)
     }
 

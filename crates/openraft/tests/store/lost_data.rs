@@ -143,6 +143,26 @@ fn check_new_group(mut disk: SimDisk, rng: &mut Rng) {
     block_on(store(&log.first_start()).unwrap().save_vote(&Vote::new(1, OTHER))).unwrap();
 }
 
+/// The member may have created that group after its backup, and voted in it.
+#[test]
+fn the_store_refuses_a_group_that_a_restored_log_creates() {
+    const LATER: u64 = 8;
+    let rng = &mut Rng::new(1);
+    let mut follower = Follower { term: 1, rng: Rng::new(2), log: None, entries: 0 };
+    let mut disk = lose(Way::Backup, &mut follower, rng);
+    let create = |log: &Log, group| log.first_start().group_blocking::<Nodes>(group).map(drop);
+    let log = restart(&mut disk, rng);
+    assert!(matches!(create(&log, LATER), Err(Error::LostData { group: LATER, .. })));
+    // The refusal advises this.
+    assert_eq!(log.group_log().unmark(|group| group == LATER).unwrap(), [LATER]);
+    create(&log, LATER).unwrap();
+
+    let log = restart(&mut disk, rng);
+    assert!(matches!(create(&log, LATER + 1), Err(Error::LostData { .. })));
+    log.group_log().unmark(|group| group == GROUP).unwrap();
+    create(&log, LATER + 2).unwrap();
+}
+
 #[test]
 fn the_store_refuses_a_group_that_lost_data() {
     search(|way, rng| {
@@ -150,8 +170,8 @@ fn the_store_refuses_a_group_that_lost_data() {
             Follower { term: 1 + rng.below(5), rng: Rng::new(rng.draw()), log: None, entries: 0 };
         let disk = lose(way, &mut follower, rng);
         match way {
-            // The store sees no messages.
-            Way::PeersProof => {}
+            // The store sees no messages, and openraft cannot catch up without voting.
+            Way::PeersProof | Way::LostDisk => {}
             Way::EmptyDirectory => {
                 assert!(matches!(open(on(&disk)), Err(Error::NoLog { .. })));
                 let missing = Log::open(tempfile::tempdir().unwrap().path().join("missing"));

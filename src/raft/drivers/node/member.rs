@@ -18,9 +18,7 @@ use crate::raft::drivers::ready_loop::guards::is_only_voter;
 use crate::raft::drivers::ready_loop::start::StateMachine;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::store::storage::Face;
-use crate::raft::{
-    Error, Forgotten, GroupStorage, ReadyLoop, Result, SafeStorage, SnapshotData, SnapshotPolicy,
-};
+use crate::raft::{Error, GroupStorage, ReadyLoop, Result, SafeStorage, SnapshotData, SnapshotPolicy};
 
 /// What the node's own calls and its repairs both work on.
 pub(super) struct Member {
@@ -126,9 +124,7 @@ fn prepare_start(config: &NodeConfig, storage: &GroupStorage) -> NodeResult<()> 
                  start it without that option",
             );
         }
-        let mut batch = storage.log().batch();
-        batch.set_forgotten(group, Some(Forgotten::declared(&recovered)))?;
-        storage.log().commit(batch)?;
+        storage.shared().log().mark_restored(&[group]).map_err(Error::from)?;
     }
     Ok(())
 }

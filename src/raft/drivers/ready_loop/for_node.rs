@@ -100,6 +100,7 @@ impl ReadyLoop {
     pub(in crate::raft) fn report_applied(&mut self, raw: &mut Raw, index: u64) -> Vec<IgnoredChange> {
         let ignored = self.writer.members.apply_up_to(raw, index);
         self.writer.note_applied(raw, index);
+        self.writer.lost.finish_apply(&self.writer.applying);
         ignored
     }
 

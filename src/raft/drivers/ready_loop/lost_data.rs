@@ -12,8 +12,8 @@
 //!            a proof, or the mark that the log has stored
 //! healthy ───────────────────────────────────────────────> Forgotten { index, term }: may rise
 //!    ^                                                         │ a leader's append bounds
-//!    │  committed and durable up to the index, or an           v what was acknowledged
-//!    └─ entry of a later term is committed and durable ─── Forgotten { index, term }: final
+//!    │  applied and durable up to the index, or an             v what was acknowledged
+//!    └─ entry of a later term is applied and durable ───── Forgotten { index, term }: final
 //! ```
 //!
 //! # Proofs
@@ -70,11 +70,16 @@
 //! the leader to probing, and a probe may go below `matched`. A leader that believes this node is
 //! up to date sends no appends at all, so the node answers a heartbeat in the same way, by
 //! rejecting the index after the commit index. It records a vote for the leader of its term.
+//!
+//! A command that the node applies again may create a group that it has also lost. The log marks
+//! such a group only while this one is marked, so the mark waits for the state machine.
 
 use ::raft::eraftpb::{Entry, Message, MessageType};
 use ::raft::{INVALID_ID, ProgressState, Raft, StateRole};
 
 use super::guards::message_to;
+use super::writer::applying::Applying;
+use crate::groups::raft_interface::MarkedApply;
 use crate::raft::{Forgotten, GroupStorage, Result, SafeStorage, WriteBatch};
 use crate::util::random::random_u64;
 use crate::util::trace::event;
@@ -146,6 +151,8 @@ pub(super) struct DataLoss {
     doubts_leader: bool,
     /// See `GroupStorage::earlier_term`.
     earlier_term: u64,
+    /// Held from the handing out of work until it is applied.
+    marked_apply: Option<MarkedApply>,
 }
 
 /// An append's term and previous index. The order of the fields makes the term compare first.
@@ -248,9 +255,23 @@ impl DataLoss {
         }
     }
 
+    /// Makes the log mark its new groups until the work that is being handed out is applied.
+    #[cold]
+    pub(super) fn begin_apply(&mut self, storage: &GroupStorage) {
+        self.marked_apply = Some(storage.shared().log().marked_apply());
+    }
+
+    /// The state machine must have finished the work up to `applying.applied`.
+    pub(super) fn finish_apply(&mut self, applying: &Applying) {
+        if applying.applied >= applying.handed_out {
+            self.marked_apply = None;
+        }
+    }
+
     /// Lets some ticks pass, perhaps none, and clears the mark once the member has caught up.
     #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
-    pub(super) fn review(&mut self, raft: &mut Raft<SafeStorage>, ticks: u64) {
+    pub(super) fn review(&mut self, raft: &mut Raft<SafeStorage>, applying: &Applying, ticks: u64) {
+        self.finish_apply(applying);
         // Raft would forget a silent leader only by a campaign.
         self.silence = self.silence.saturating_add(ticks);
         if self.silence >= raft.election_timeout() as u64 {
@@ -265,9 +286,14 @@ impl DataLoss {
         }
         let Some(Forgotten { index, term, is_final: true }) = self.known else { return };
         let log = &raft.raft_log;
-        let has = log.committed.min(log.persisted);
+        let mut has = log.committed.min(log.persisted);
+        // A host's groups have no member id. It gives each new replica a new id instead of a mark.
+        if !matches!(raft.store().group().has_member_id(), Ok(false)) {
+            has = has.min(applying.applied);
+        }
         if has >= index || log.term(has).is_ok_and(|reached| reached > term) {
             self.set(None);
+            self.marked_apply = None;
             let group = raft.store().group().id();
             event!(info, target: "seawall::raft", group = group, index = has, "this member has caught up");
         }

@@ -229,7 +229,7 @@ impl ReadyLoop {
         let ticks = self.clock.take_ticks(&raw.raft);
         if self.writer.lost.is_marked() {
             self.abstain(raw);
-            self.writer.lost.review(&mut raw.raft, ticks);
+            self.writer.lost.review(&mut raw.raft, &self.writer.applying, ticks);
         }
         if self.writer.members.removal.unconfirmed().is_some() {
             self.writer.review_removal(raw, ticks);
@@ -299,6 +299,9 @@ impl ReadyLoop {
     #[inline(always)]
     fn note_handed_out(&mut self, raw: &mut RawNode<SafeStorage>, index: u64) {
         self.writer.applying.handed_out = index;
+        if self.writer.lost.is_marked() {
+            self.writer.lost.begin_apply(raw.store().group());
+        }
         self.writer.storage().as_group().note_committed(index);
         if self.writer.face == Face::ReadyLoop {
             self.writer.note_applied(raw, index);

@@ -206,7 +206,9 @@ pub fn count_live(log: &RaftLog) -> Vec<(u64, u64)> {
     }
     let mut live = std::collections::BTreeMap::new();
     for ((_, key), (segment, payload)) in &newest_keys {
-        if key.starts_with(b"\xff\xffseawall/gone/") {
+        // The record that deletes a key has only that key and its length.
+        let is_of_restore = key.starts_with(b"\xff\xffseawall/restored/") && *payload > 2 + key.len() as u64;
+        if is_of_restore || key.starts_with(b"\xff\xffseawall/gone/") {
             *live.entry(*segment).or_insert(0) += seawall::Batch::record_size(*payload, true);
         }
     }
