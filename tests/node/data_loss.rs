@@ -61,50 +61,6 @@ fn message(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
     m
 }
 
-#[test]
-fn w16_node_with_data_loss_does_not_vote() {
-    let mut group = wiped();
-    // Node 3 gets one heartbeat, and the leader fails before it sees the response.
-    let mut m = message(MessageType::MsgHeartbeat, 1, 3, 1);
-    m.commit = 10;
-    group.node(3).step(m).unwrap_err();
-    assert_eq!(forgotten(&mut group, 3).map(|f| f.index), Some(10), "{}", group.node(3).status());
-    assert!(!try_to_elect_2(&mut group));
-    let refused = group.node(3).campaign().unwrap_err();
-    assert!(matches!(refused, NodeError::HasForgotten { index: 10, last: 0, .. }), "{refused}");
-
-    // A restart changes nothing.
-    group.member(3).restart();
-    assert_eq!(forgotten(&mut group, 3).map(|f| f.index), Some(10));
-    assert!(!try_to_elect_2(&mut group));
-    let asked = message(MessageType::MsgRequestVote, 2, 3, 99);
-    group.node(3).step(asked).unwrap();
-    assert!(group.member(3).settle().is_empty());
-
-    // Node 1 returns with all its data. It may need to be re-elected.
-    group.cut.clear();
-    for _ in 0..100 {
-        group.tick();
-    }
-    let leader = group.leader().unwrap();
-    assert_eq!(leader, 1);
-    drop(group.propose(1, b"more"));
-    for _ in 0..20 {
-        group.tick();
-    }
-    for id in [2, 3] {
-        let commands = group.commands(id);
-        assert_eq!(commands[..9], (2..=10).map(|n| vec![n]).collect::<Vec<_>>(), "node {id}");
-    }
-    assert_eq!(forgotten(&mut group, 3), None);
-    // The end of the data-loss state is durable, and the node takes part in elections again.
-    group.member(3).restart();
-    assert_eq!(forgotten(&mut group, 3), None);
-    group.settle();
-    group.cut = [1].into();
-    group.elect(3);
-}
-
 /// Negative control: without the evidence, the same steps lose committed entries.
 #[test]
 fn undetected_data_loss_loses_commits() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft::eraftpb::{ConfChangeType, Message, MessageType};
 use raft::{Config, StateRole};
 use seawall::io::Disk;
-use seawall::io::sim::{CrashStyle, Fate, Rng, SimDisk};
+use seawall::io::sim::{Fate, Rng, SimDisk};
 use seawall::raft::lost_quorum::{NewMembers, Survey};
 use seawall::raft::{Error, RaftOptions, ReadyLoop, Refusal, StartProblem};
 use seawall_test_support::raft::conf;
@@ -168,27 +168,6 @@ fn a_member_that_was_emptied_does_not_vote_if_its_leader_dies_after_one_heartbea
     assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
 }
 
-/// Member 2 after a power failure.
-fn restarted(disk: &SimDisk) -> Member {
-    on(&disk.crash(CrashStyle::LoseAll), 2, &[1, 2, 3])
-}
-
-/// The group has no leader, which makes an operator restart its members.
-#[test]
-fn a_restart_does_not_let_an_emptied_member_vote() {
-    let disk = SimDisk::new();
-    let mut members = after_a_wipe(&disk);
-    let proof = next_heartbeat(&mut members[0]);
-    members[1].step(proof).unwrap_err();
-    members[1].run();
-    members[1] = restarted(&disk);
-
-    let sent = pass(&mut members[1..], 20 * TIMEOUT);
-    assert!(!sent.iter().any(|message| is_vote_of(2, message)));
-    assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
-    assert_catches_up(&mut members);
-}
-
 /// The member was restored from a copy, and is the only survivor.
 #[test]
 fn a_recovery_from_a_lost_quorum_ends_the_mark() {
@@ -273,34 +252,6 @@ fn a_marked_member_does_not_confirm_a_read_of_a_deposed_leader() {
         members[1].run();
         assert!(members[1].outbox.iter().all(|answer| answer.context.is_empty()));
     }
-}
-
-/// The leader sent the older heartbeats before member 2 had acknowledged anything.
-#[test]
-fn a_reordered_heartbeat_does_not_let_an_emptied_member_vote() {
-    let mut members = after_a_wipe(&SimDisk::new());
-    for _ in 0..3 {
-        let proof = next_heartbeat(&mut members[0]);
-        let older = Message { commit: 0, ..proof.clone() };
-        members[1].step(proof).unwrap_err();
-        drop(members[1].step(older));
-        members[2].lead();
-        let sent = pass(&mut members[1..], TIMEOUT / 2);
-        assert!(!sent.iter().any(|message| is_vote_of(2, message)));
-    }
-    assert_catches_up(&mut members);
-}
-
-/// The member was started like a new one, so it cannot know that the sender is a voter.
-#[test]
-fn an_emptied_member_without_members_does_not_vote_if_its_leader_dies() {
-    let mut members = after_a_wipe(&SimDisk::new());
-    members[1] = on(&SimDisk::new(), 2, &[]);
-    let proof = next_heartbeat(&mut members[0]);
-    members[1].step(proof).unwrap_err();
-    let sent = pass(&mut members[1..], 20 * TIMEOUT);
-    assert!(!sent.iter().any(|message| is_vote_of(2, message)));
-    assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
 }
 
 /// The member runs on a copy from before its leader joined.
@@ -492,32 +443,4 @@ fn a_member_that_joins_moves_its_new_group_above_the_terms_of_the_removed_one() 
     members[1].step(Message { commit, ..heartbeat(1, 2, 1) }).unwrap();
     members[1].run();
     assert_eq!(members[1].state, b"x");
-}
-
-/// The leader believes that the member is up to date, so it would repeat nothing.
-#[test]
-fn a_restored_member_of_an_idle_group_survives_the_loss_of_any_message() {
-    for lost in 0..30 {
-        let mut members = three_members();
-        members[0].lead();
-        pass(&mut members, 1);
-        let backup = restored(&members[1]);
-        members[0].commit(b"x");
-        pass(&mut members, 4);
-        members[1] = on(&backup, 2, &[]);
-        let mut count = 0..;
-        for _ in 0..10 * TIMEOUT {
-            for at in 0..members.len() {
-                members[at].raw.tick();
-                members[at].run();
-                for message in std::mem::take(&mut members[at].outbox) {
-                    let is_lost = [message.from, message.to].contains(&2) && count.next() == Some(lost);
-                    if !is_lost {
-                        drop(members[message.to as usize - 1].step(message));
-                    }
-                }
-            }
-        }
-        assert!(members[1].state == b"x" && !is_marked(&members[1]), "without message {lost}");
-    }
 }

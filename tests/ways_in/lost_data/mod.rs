@@ -15,6 +15,7 @@
 //! A bare `RawNode` must be refused instead. The member then follows the refusal's advice, and
 //! catches up under a `ReadyLoop`, while its peers keep their own loops.
 
+mod catching_up;
 mod new_groups;
 mod ways;
 

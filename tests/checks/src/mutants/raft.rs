@@ -52,13 +52,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.record_error(e, Ok(stand_in(purpose)))", "Err(e.into())"),
     ]),
     mutant("ForgottenVote", "a node votes after losing acknowledged data",
-        &[at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"]),
+        &[at("ways_in", &["lost_data::catching_up::one_heartbeat"]),
           at("raft_log", &["ready_loop::data_loss::a_member_that_was_emptied_does_not_vote"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "_ if «is_about_votes(&m)» =>", "false"),
         edit("src/raft/drivers/ready_loop/input/mod.rs", "!is_about_votes(message)", "true"),
     ]),
     mutant("MarkForgotten", "a member that has lost data votes after a restart",
-        &[at("raft_log", &["ready_loop::data_loss::a_restart_does_not_let"])], &[
+        &[at("ways_in", &["lost_data::catching_up::one_heartbeat"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "self.is_unstored |= «mark != self.known»", "false"),
     ]),
     mutant("MarkedConfirmsRead", "a member that has lost data confirms a read of a deposed leader",
@@ -74,7 +74,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edit("src/raft/store/raft_rules.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
     ]),
     mutant("DeletedEarly", "a member learns of its removal while the others still need its vote",
-        &[at("raft_log", &["ready_loop::members::a_member_learns_of_its_removal"])], &[
+        &[at("ways_in", &["members::a_member_learns_of_its_removal_only"])], &[
         edit("src/raft/drivers/ready_loop/members/removal.rs", "self.commit >= removal.index", "true"),
     ]),
     mutant("FailedApplyIgnored", "a state machine that has missed an entry goes on",
