@@ -14,6 +14,7 @@ use crate::format::UNFINISHED_UNDO;
 use crate::inspect::view::LogView;
 use crate::io::{Disk, names, sync_names};
 use crate::lsn::Lsn;
+use crate::wal::segment::SegmentReader;
 
 const END_PREFIX: &str = "end-";
 
@@ -29,6 +30,17 @@ const LACKS_END: &str = "lacks-end";
 
 /// The label kind of the lost-data mark, which the open of a Raft log may write.
 pub(crate) const MARK_KIND: u8 = 0xc1;
+
+/// Whether a record puts or deletes one of the keys that accompany the marks. A record that cannot
+/// be read counts as the application's.
+fn is_restore_key(segment: &SegmentReader, lsn: Lsn, kind: u8) -> bool {
+    if !matches!(kind, 0xf4 | 0xf5) {
+        return false;
+    }
+    let Ok(record) = segment.read(lsn) else { return false };
+    // The key follows its length.
+    record.payload().get(2..).is_some_and(|key| key.starts_with(b"\xff\xffseawall/restored/"))
+}
 
 /// Whether a record with this label kind only repeats an entry, a state or a key for a purge. The
 /// tests of `groups::codec` compare these numbers with its own.
@@ -94,11 +106,15 @@ pub fn is_written_since(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Resul
     }
     let is_raft = is_raft_log(disk)?;
     let has_groups = is_raft || saved.iter().any(|name| name == HAS_GROUPS);
-    let is_maintenance = |kind| (has_groups && is_relocation(kind)) || (is_raft && kind == MARK_KIND);
     for segment in view.segments().iter().filter(|segment| segment.end_lsn() > end) {
+        let is_mark = |lsn, kind| kind == MARK_KIND || is_restore_key(segment, lsn, kind);
+        let is_maintenance =
+            |lsn, kind| (has_groups && is_relocation(kind)) || (is_raft && is_mark(lsn, kind));
         for head in segment.salvage() {
             let is_write = match head {
-                Ok(head) => head.lsn >= end && !head.label.is_some_and(|label| is_maintenance(label.kind)),
+                Ok(head) => {
+                    head.lsn >= end && !head.label.is_some_and(|label| is_maintenance(head.lsn, label.kind))
+                }
                 Err(Error::Corruption(corruption)) => corruption.lsns.start >= end,
                 Err(e) => return Err(e),
             };

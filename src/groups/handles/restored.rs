@@ -92,7 +92,7 @@ impl GroupLog {
     #[doc(hidden)]
     pub fn marks_new_groups(&self) -> Result<bool> {
         self.wal().opener().check()?;
-        self.batch().store().marks_new_groups()
+        self.batch().store().marked_apply.marks_new_groups(self.all_groups())
     }
 
     /// Makes the log mark its new groups until the result is dropped.

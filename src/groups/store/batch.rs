@@ -163,7 +163,7 @@ impl WriteBatch {
             Some(nth) => GroupTombstone::of(&self.staged_state(nth)?, stored),
             None => stored,
         };
-        tombstone.has_lost_data |= self.store.marks_new_groups()?;
+        tombstone.has_lost_data |= self.store.marked_apply.marks_new_groups(&self.store.groups)?;
         Ok(tombstone)
     }
 
@@ -184,8 +184,10 @@ impl WriteBatch {
 
     /// Stages nothing if the log lacks the key.
     pub(in crate::groups) fn delete_restore_key(&mut self, key: RestoreKey) -> Result<()> {
-        if self.store.has_restore_key(key) {
-            self.delete(KeyScope::Log, &key.encode())?;
+        let key = key.encode();
+        let exists = self.store.groups.log_keys().contents.read().keys.get(&key).is_some();
+        if exists {
+            self.delete(KeyScope::Log, &key)?;
         }
         Ok(())
     }

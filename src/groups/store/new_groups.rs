@@ -2,7 +2,7 @@
 //!
 //! | a new group starts marked | because | until |
 //! |---|---|---|
-//! | while the log has a [`RestoreKey`] | any group of a copy may replay a split | its groups have caught up and applied |
+//! | while the log has a `RestoreKey` | any group of a copy may replay a split | its groups have caught up and applied |
 //! | while a marked group applies | a group that started marked may replay a split too | that piece of work is applied |
 //!
 //! The second rule needs nothing stored: a mark does not end before its group has applied what it
@@ -11,20 +11,21 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::Store;
+use crate::groups::table::GroupTable;
 use crate::groups::types::error::{ContentProblem, Error, Result};
-use crate::groups::types::restore_key::{PREFIX, RestoreKey, VALUE};
+use crate::groups::types::restore_key::{PREFIX, VALUE};
 
 /// Each clone of the store's own stands for a marked group that is applying.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MarkedApply(Arc<()>);
 
-impl Store {
-    pub(in crate::groups) fn marks_new_groups(&self) -> Result<bool> {
-        if Arc::strong_count(&self.marked_apply.0) > 1 {
+impl MarkedApply {
+    /// Whether a new Raft group starts marked. `self` is the store's own.
+    pub(in crate::groups) fn marks_new_groups(&self, groups: &GroupTable) -> Result<bool> {
+        if Arc::strong_count(&self.0) > 1 {
             return Ok(true);
         }
-        let contents = self.groups.log_keys().contents.read();
+        let contents = groups.log_keys().contents.read();
         match contents.keys.range(Bound::Included(PREFIX), Bound::Unbounded).next() {
             Some((key, stored)) if key.starts_with(PREFIX) => {
                 if stored.value == VALUE {
@@ -36,9 +37,5 @@ impl Store {
             }
             _ => Ok(false),
         }
-    }
-
-    pub(in crate::groups) fn has_restore_key(&self, key: RestoreKey) -> bool {
-        self.groups.log_keys().contents.read().keys.get(&key.encode()).is_some()
     }
 }

@@ -56,8 +56,8 @@ impl LostData {
         create_mark(primary, LOST_DATA)
     }
 
-    /// Like [`LostData::set`], if `disk` has no log yet, so that no crash leaves the new log without
-    /// the fact. An existing log may be in use, and is left alone.
+    /// Like [`LostData::set`], if `disk` has no log yet, so that no crash leaves the new log
+    /// without the fact. An existing log may be in use, and is left alone.
     #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn set_before_creation(disk: &Arc<dyn Disk>) -> Result<()> {
         let primary = Dirs::of(disk).at(Side::Primary);

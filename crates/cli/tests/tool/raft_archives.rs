@@ -223,11 +223,12 @@ fn a_restored_member_is_marked_whatever_its_codec_and_whoever_restores_it() {
                 |log: &seawall::raft::RaftLog, id| log.group(id).unwrap().recovered().forgotten.is_some();
             let log = options.clone().open(&dir).unwrap();
             assert!(is_waiting(&log, GROUP), "{dir:?}");
-            // The mark applies once: a group that is created later is not affected.
+            // The loss is recorded once: after the member has caught up, no open marks a new group.
+            log.unmark(|_| true).unwrap();
             log.create_group(GROUP + 1, log.group(GROUP).unwrap().conf_state()).unwrap();
             drop(log);
             let log = options.clone().open(&dir).unwrap();
-            assert!(is_waiting(&log, GROUP) && !is_waiting(&log, GROUP + 1), "{dir:?}");
+            assert!(!is_waiting(&log, GROUP) && !is_waiting(&log, GROUP + 1), "{dir:?}");
         }
     }
 }
