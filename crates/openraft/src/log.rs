@@ -12,7 +12,7 @@ use seawall::{Flush, Health};
 
 use crate::error::{Error, Result};
 use crate::options::{LogOptions, Parts, StoreOptions};
-use crate::raw::{CODEC, PROTOCOL, RawLog, SNAPSHOT, UNFINISHED};
+use crate::raw::{CODEC, COMMITTED, PROTOCOL, RawLog, SNAPSHOT, UNFINISHED, VOTE};
 use crate::snapshots::{SnapshotStore, snapshot_group};
 use crate::threads::{Threads, on_own_thread};
 
@@ -73,6 +73,19 @@ fn kind_of(group: &Group) -> Result<String> {
     Ok(kind.unwrap_or_default())
 }
 
+/// Fails if a group has voted or committed. A first start that stays in a service's configuration
+/// is then noticed at the first restart, and not only when it has replaced a missing log.
+fn check_is_unused(log: &GroupLog) -> Result<()> {
+    for group in log.groups().into_iter().filter_map(|id| log.group(id)) {
+        let state = group.state()?;
+        let has_committed = state.get(COMMITTED).is_some_and(|(_, id)| !id.is_empty());
+        if (state.get(VOTE).is_some() || has_committed) && kind_of(&group)?.starts_with(PROTOCOL) {
+            return Err(Error::NotFirstStart { dir: log.wal().disk().path().to_owned(), group: group.id() });
+        }
+    }
+    Ok(())
+}
+
 impl Log {
     fn new(options: LogOptions, open: impl FnOnce(GroupOptions) -> groups::Result<GroupLog>) -> Result<Log> {
         let Parts { groups, threads, stores, is_first_start } = options.into_parts()?;
@@ -84,7 +97,10 @@ impl Log {
             return Err(Error::NoLog { dir: dir.to_owned() });
         }
         let groups = opened?;
-        groups.mark_after_loss()?;
+        groups.note_loss()?;
+        if is_first_start {
+            check_is_unused(&groups)?;
+        }
         Ok(Log {
             groups,
             threads,
@@ -184,7 +200,9 @@ impl Log {
 
     /// Stages the creation of a group.
     fn creation(&self, mut batch: WriteBatch, id: u64, kind: &str, codec: &str) -> Result<WriteBatch> {
-        if kind != SNAPSHOT && self.groups.tombstone(id)?.has_lost_data {
+        // A restored log creates the group marked, so that the operator can unmark it by its id.
+        let starts_marked = kind != SNAPSHOT && self.groups.marks_new_groups()?;
+        if kind != SNAPSHOT && !starts_marked && self.groups.tombstone(id)?.has_lost_data {
             return Err(self.lost_data(id));
         }
         // A new group must not inherit the snapshot of an earlier one with the same id.
@@ -193,6 +211,9 @@ impl Log {
         }
         let state = State::new().with(CODEC, Position::default(), [kind, codec].concat().as_bytes());
         batch.create_group(id, None, state)?;
+        if starts_marked {
+            batch.mark(id, &State::new())?;
+        }
         Ok(batch)
     }
 
@@ -314,7 +335,7 @@ impl LogOptions {
     /// [`LogOptions::open_async`].
     ///
     /// # Errors
-    /// [`Error::NoLog`]; [`Error::NoNodeId`]; otherwise as
+    /// [`Error::NoLog`]; [`Error::NotFirstStart`]; [`Error::NoNodeId`]; otherwise as
     /// [`GroupOptions::open`](seawall::groups::GroupOptions::open).
     pub fn open(self, dir: impl AsRef<Path>) -> Result<Log> {
         Log::new(self, |groups| groups.open(dir))
