@@ -15,12 +15,37 @@ use crate::groups::types::position::Position;
 use crate::groups::types::raft_signature::{
     HARD_STATE, MARK, MEMBER_ID, is_of_openraft, is_of_raft, mark_of,
 };
-use crate::{Flush, LostData, SubmitOptions, Ticket, Wait};
+use crate::groups::types::state::State;
+use crate::{Flush, LostData, SubmitOptions, Wait};
 
 /// The value of [`MARK`] while no leader has said how much the member must catch up.
 const NOT_FINAL: [u8; 1] = [0];
 
+impl WriteBatch {
+    /// Marks a Raft group with this state, until a leader has said how much it must catch up.
+    ///
+    /// # Errors
+    /// As [`WriteBatch::set`].
+    #[doc(hidden)]
+    pub fn mark(&mut self, group: u64, state: &State) -> Result<()> {
+        let (hard, _) = state.get(HARD_STATE).unwrap_or_default();
+        let earlier = mark_of(state).unwrap_or_default();
+        let at = Position { index: hard.index.max(earlier.index), term: hard.term.max(earlier.term) };
+        self.set(group, MARK, at, &NOT_FINAL)
+    }
+}
+
 impl Group {
+    /// Whether a loss in its log marks this group.
+    ///
+    /// A host takes new replica ids instead, which may still vote in a forced recovery. Only the
+    /// application's own groups in its log have a member id.
+    pub(super) fn takes_mark(&self, is_log_of_host: bool) -> Result<bool> {
+        let state = self.state()?;
+        let is_hosted = is_log_of_host && !self.has_member_id()?;
+        Ok(is_of_openraft(&state) || (is_of_raft(&state) && !is_hosted))
+    }
+
     /// Whether a driver of the application has run this Raft group. A host's groups have no id.
     pub(crate) fn has_member_id(&self) -> Result<bool> {
         Ok(self.read()?.key(MEMBER_ID).is_some())
@@ -38,8 +63,9 @@ impl Group {
 }
 
 impl GroupLog {
-    /// Durably marks the Raft groups that may have lost acknowledged data, and clears the log's
-    /// record of the loss. A Raft layer calls it at the end of its open.
+    /// Durably marks the Raft groups that may have lost acknowledged data, including those that the
+    /// log has yet to create, and clears the log's record of the loss. A Raft layer calls it at the
+    /// end of its open.
     ///
     /// # Errors
     /// [`Error::Log`](crate::groups::Error::Log).
@@ -50,19 +76,15 @@ impl GroupLog {
         if lost == LostData::default() {
             return Ok(());
         }
-        // A host takes new replica ids instead, which may still vote in a forced recovery. It then
-        // clears the record itself. Only the application's own groups in its log have a member id.
+        if lost.affects_all {
+            self.submit_restore_keys()?;
+        }
         let is_of_host = LostData::is_of_host(&**disk)?;
         let mut batch = self.batch();
         for id in self.groups().into_iter().filter(|id| lost.affects_all || lost.groups.contains_key(id)) {
             let Some(group) = self.group(id) else { continue };
-            let state = group.state()?;
-            let is_hosted = is_of_host && !group.has_member_id()?;
-            if is_of_openraft(&state) || (is_of_raft(&state) && !is_hosted) {
-                let (hard, _) = state.get(HARD_STATE).unwrap_or_default();
-                let earlier = mark_of(&state).unwrap_or_default();
-                let at = Position { index: hard.index.max(earlier.index), term: hard.term.max(earlier.term) };
-                batch.set(id, MARK, at, &NOT_FINAL)?;
+            if group.takes_mark(is_of_host)? {
+                batch.mark(id, &group.state()?)?;
                 self.submit_if_large(&mut batch)?;
             }
         }
@@ -72,6 +94,7 @@ impl GroupLog {
             self.submit_if_large(&mut batch)?;
         }
         self.commit_marks(batch)?;
+        // A host clears the record itself.
         if !LostData::awaits_host(&**disk)? {
             LostData::clear(&**disk, self.wal().durable_lsn())?;
         }
@@ -83,6 +106,8 @@ impl GroupLog {
     ///
     /// Call it before they start, and only for an only voter or a cluster that was restored as a
     /// whole (`docs/recover/lost-data.md`). Any other member could replace committed entries.
+    ///
+    /// Choosing every id, with `|_| true`, also ends the marking of new groups.
     ///
     /// # Errors
     /// [`Error::Log`](crate::groups::Error::Log).
@@ -107,6 +132,10 @@ impl GroupLog {
         if !unmarked.is_empty() {
             self.commit_marks(batch)?;
         }
+        // A choice of single groups says nothing about the groups that the log has yet to create.
+        if chosen(0) && chosen(u64::MAX) {
+            self.declare_caught_up()?;
+        }
         unmarked.sort_unstable();
         Ok(unmarked)
     }
@@ -127,23 +156,27 @@ impl GroupLog {
         keys.filter_map(|(key, _)| GroupTombstone::group_of(key)).collect()
     }
 
-    fn submit_if_large(&self, batch: &mut WriteBatch) -> Result<()> {
+    pub(super) fn submit_if_large(&self, batch: &mut WriteBatch) -> Result<()> {
         if batch.size_in_log() > self.wal().max_batch_size() / 2 {
-            drop(self.submit_marks(std::mem::replace(batch, self.batch()), Flush::WithNext)?);
+            self.submit_marks(std::mem::replace(batch, self.batch()))?;
         }
         Ok(())
     }
 
-    fn commit_marks(&self, last: WriteBatch) -> Result<()> {
-        self.submit_marks(last, Flush::ByCaller)?.wait()?;
+    pub(super) fn commit_marks(&self, last: WriteBatch) -> Result<()> {
+        self.submit_marks(last)?;
         self.sync()
     }
 
     /// Marks make no purge due, because the undo of an earlier repair needs the old segments.
-    fn submit_marks(&self, mut batch: WriteBatch, flush: Flush) -> Result<Ticket> {
+    pub(super) fn submit_marks(&self, mut batch: WriteBatch) -> Result<()> {
         self.wal().opener().check()?;
+        if batch.is_empty() {
+            return Ok(());
+        }
         // A log must open on a full disk, or nothing could free its space.
         batch.allow_reserve();
-        Wait::block(|wait| batch.submit(SubmitOptions::new().flush(flush), wait, &mut |_, _| {}))
+        let options = SubmitOptions::new().flush(Flush::WithNext);
+        Wait::block(|wait| batch.submit(options, wait, &mut |_, _| {})).map(drop)
     }
 }

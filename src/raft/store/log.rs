@@ -468,17 +468,11 @@ impl RaftLog {
     }
 
     /// Accepts a loss of data: see [`GroupLog::unmark`](crate::groups::GroupLog::unmark).
-    /// Choosing every id, with `|_| true`, also does [`RaftLog::declare_caught_up`].
     ///
     /// # Errors
     /// [`Error::Log`].
     pub fn unmark(&self, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>> {
-        let unmarked = self.shared.log().unmark(&chosen)?;
-        // A choice of single groups says nothing about the groups that the log has yet to create.
-        if chosen(0) && chosen(u64::MAX) {
-            self.declare_caught_up()?;
-        }
-        Ok(unmarked)
+        Ok(self.shared.log().unmark(chosen)?)
     }
 }
 
@@ -515,7 +509,7 @@ impl RaftLog {
     /// Completes an open. Groups that may have lost data are marked before anyone can start them.
     fn opened(shared: RaftShared) -> Result<RaftLog> {
         let log = RaftLog { shared };
-        log.shared.log().note_loss()?;
+        log.shared.log().mark_after_loss()?;
         mark_claimed_groups(&log)?;
         Ok(log)
     }

@@ -99,7 +99,7 @@ impl Log {
             return Err(Error::NoLog { dir: dir.to_owned() });
         }
         let groups = opened?;
-        groups.note_loss()?;
+        groups.mark_after_loss()?;
         if is_first_start {
             check_is_unused(&groups)?;
         }
