@@ -81,6 +81,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("raft_log", &["ready_loop::run_all::a_failed_apply"])], &[
         edit("src/raft/drivers/ready_loop/many_groups.rs", "«»let writer = &mut ready_loop.writer; writer.fail(", "return;"),
     ]),
+    mutant("BareMarked", "a bare `RawNode` starts on a group that has lost data",
+        &[at("ways_in", &["lost_data::"])], &[
+        edit("src/raft/store/start.rs", "None => «Err(self.cannot_start(StartProblem::NeedsDriver))»", "Ok(raw)"),
+    ]),
+    mutant("ShortTransfer", "a snapshot whose transfer has ended early is installed",
+        &[at("ways_in", &["snapshots::a_streamed_snapshot_is_installed_only"])], &[
+        edit("src/raft/store/codec/declaration.rs", "sent != received", "false"),
+    ]),
+    mutant("CommitOnWord", "an index that the application calls applied is committed",
+        &[at("ways_in", &["own_loop::entries_may_be_applied_before"])], &[
+        edit("src/groups/table/shared_group.rs", "index <= self.committed.load(Ordering::Acquire)", "true"),
+    ]),
     mutant("MessagesEarly", "votes and acknowledgements do not wait for the ticket",
         &[at("node", &["durability::"]), SIMULATOR], &[
         edit("src/raft/drivers/ready_loop/writer/pending_writes.rs",
