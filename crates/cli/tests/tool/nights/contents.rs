@@ -167,6 +167,41 @@ fn plain_group(log: &GroupLog, id: u64, keys: Keys) -> Group {
     }
 }
 
+/// Shows raft a group that a repair has marked, which the store would refuse to start.
+struct EvenIfMarked(seawall::raft::GroupStorage);
+
+impl Storage for EvenIfMarked {
+    fn initial_state(&self) -> raft::Result<raft::RaftState> {
+        Ok(raft::RaftState::new(self.0.hard_state(), self.0.conf_state()))
+    }
+
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        max_size: impl Into<Option<u64>>,
+        context: GetEntriesContext,
+    ) -> raft::Result<Vec<raft::eraftpb::Entry>> {
+        self.0.entries(low, high, max_size, context)
+    }
+
+    fn term(&self, index: u64) -> raft::Result<u64> {
+        self.0.term(index)
+    }
+
+    fn first_index(&self) -> raft::Result<u64> {
+        self.0.first_index()
+    }
+
+    fn last_index(&self) -> raft::Result<u64> {
+        self.0.last_index()
+    }
+
+    fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<raft::eraftpb::Snapshot> {
+        self.0.snapshot(request_index, to)
+    }
+}
+
 fn raft_group(log: &RaftLog, id: u64, keys: Keys) -> Group {
     let group = log.group(id).unwrap();
     let state = group.recovered();
@@ -177,7 +212,7 @@ fn raft_group(log: &RaftLog, id: u64, keys: Keys) -> Group {
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let applied = state.snapshot.or(state.durably_applied).map_or(0, |(index, _)| index);
     let config = raft::Config { id: log.node_id().unwrap(), applied, ..raft::Config::default() };
-    raft::RawNode::new(&config, group, &logger).unwrap();
+    raft::RawNode::new(&config, EvenIfMarked(group), &logger).unwrap();
     assert!(applied + 1 >= state.first_index, "group {id} lacks the entries after its snapshot: {state:?}");
     assert!(state.last_term <= state.term && state.conf_state_index <= state.commit, "group {id}: {state:?}");
     Group {
