@@ -95,6 +95,11 @@ fn the_members_id_is_learned_from_a_ready() {
     let ready = vote(&mut RawNode::new(&Config::new(2), copy.clone(), &logger()).unwrap(), 2);
     assert_eq!(problem_of(commit(&copy, |batch| batch.ready(GROUP, &ready))), other_node);
     assert_eq!(problem_of(start(&copy, 2)), other_node);
+
+    // Repeating the stored vote changes no HardState.
+    let mut other = RawNode::new(&Config::new(2), SafeStorage::new(copy), &logger()).unwrap();
+    let ready = vote(&mut other, 1);
+    assert_eq!(problem_of(SafeStorage::save_ready(&other, &ready)), other_node);
 }
 
 #[test]
@@ -109,6 +114,25 @@ fn a_member_that_rejoins_does_not_vote_twice_in_a_term() {
     let joining = storage.log().create_group(GROUP, ConfState::default()).unwrap();
     assert_eq!(problem_of(vote_in(&joining, 5)), StartProblem::NeedsDriver);
     vote_in(&joining, 6).unwrap();
+}
+
+#[test]
+fn a_member_that_rejoins_tells_a_leader_of_a_lower_term() {
+    let storage = new_group(&SimDisk::new(), SnapshotPolicy::Kept);
+    let mut earlier = start(&storage, 2).unwrap();
+    let ready = vote(&mut earlier, 5);
+    SafeStorage::save_ready(&earlier, &ready).unwrap();
+    drop(earlier);
+    storage.log().remove_group(GROUP).unwrap();
+    let joining = storage.log().create_group(GROUP, ConfState::default()).unwrap();
+    // The second start finds the term stored.
+    for _ in 0..2 {
+        let mut raw = start(&joining, 2).unwrap();
+        raw.step(message(MessageType::MsgHeartbeat, 1, 2)).unwrap();
+        let ready = raw.ready();
+        SafeStorage::save_ready(&raw, &ready).unwrap();
+        assert_eq!(Vec::from_iter(ready.persisted_messages().iter().map(|answer| answer.term)), [5]);
+    }
 }
 
 #[test]
@@ -282,6 +306,17 @@ fn data_to_install(storage: &GroupStorage) -> Option<(u64, ConfState, Vec<u8>)> 
     let snapshot = storage.snapshot_data().unwrap()?;
     let metadata = snapshot.get_metadata();
     Some((metadata.index, metadata.get_conf_state().clone(), snapshot.data.to_vec()))
+}
+
+#[test]
+fn a_received_snapshot_is_installed_although_the_member_does_not_stream() {
+    let storage = new_group(&SimDisk::new(), SnapshotPolicy::Kept);
+    let mut raw = start(&storage, 2).unwrap();
+    let _received = receive(&storage, 5, b"state").unwrap();
+    raw.step(streamed_at(5)).unwrap();
+    let ready = raw.ready();
+    SafeStorage::save_ready(&raw, &ready).unwrap();
+    assert_eq!(data_to_install(&storage), Some((5, conf(&[1, 2]), b"state".to_vec())));
 }
 
 #[test]

@@ -155,14 +155,14 @@ impl WriteBatch {
     /// The received snapshot with this metadata, which a group that streams must have. Without it,
     /// the state machine would be replaced by an empty or a truncated one.
     fn received(&self, group: u64, metadata: &SnapshotMetadata) -> Result<Option<ReceivedSnapshot>> {
-        if !self.shared.providers().streams(group) {
-            return Ok(None);
-        }
         let (at, _) = position_and_members(metadata);
         let stored = self.shared.log().group(group);
         match stored.and_then(|stored| self.shared.received_files().find(&stored, at)) {
             Some(received) => Ok(Some(received)),
-            None => Err(Error::SnapshotNotReceived { group, index: at.index }),
+            None if self.shared.providers().streams(group) => {
+                Err(Error::SnapshotNotReceived { group, index: at.index })
+            }
+            None => Ok(None),
         }
     }
 

@@ -14,6 +14,7 @@ use ::raft::{RawNode, Ready};
 
 use super::batch::WriteBatch;
 use super::group_submit::OnBackpressure;
+use super::member_id;
 use super::raft_rules::{PreviousWrite, apply_change, commits_change};
 use super::safe_storage::SafeStorage;
 use super::split_write::{Interrupted, Parts, check_splittable, is_too_large};
@@ -39,6 +40,9 @@ impl SafeStorage {
     pub fn save_ready(raw: &RawNode<SafeStorage>, ready: &Ready) -> Result<()> {
         let storage = raw.store().for_own_loop()?;
         if !ready.must_sync() {
+            // Such a Ready can still repeat a vote that another member has stored.
+            let owner = storage.shared().wal().owner();
+            member_id::check_runs(storage.id(), &*storage.read()?, owner, raw.raft.id)?;
             return save_commit_index(raw, ready.ss().is_some());
         }
         let group = storage.id();

@@ -31,8 +31,8 @@ impl GroupStorage {
     /// | restored from [`GroupStorage::snapshot_data`] | that snapshot's metadata |
     /// | a database | the index and term that it has stored, and the members of the last snapshot that it installed |
     ///
-    /// The group belongs to the member `config.id` from now on. No other `RawNode` starts on it
-    /// until this one, and all clones of its store, are dropped.
+    /// The group belongs to the member `config.id` from now on. This call and the drivers refuse the
+    /// group until this `RawNode`, and all clones of its store, are dropped.
     ///
     /// # Errors
     /// [`Error::CannotStart`], such as for another member's directory, or for a group that may have
@@ -60,6 +60,10 @@ impl GroupStorage {
         if earlier_term > raw.raft.term {
             raw.raft.become_follower(earlier_term, INVALID_ID);
             raw.raft.vote = config.id;
+        }
+        // Only with pre-vote or check-quorum does raft tell a leader of a lower term to move on.
+        if earlier_term > 0 && earlier_term == raw.raft.term {
+            raw.raft.pre_vote = true;
         }
         for change in &start.conf_changes {
             SafeStorage::apply_conf_change(&mut raw, change)?;

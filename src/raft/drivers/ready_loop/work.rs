@@ -116,12 +116,14 @@ impl ReadyLoop {
     /// A command that every member rejects, such as an invalid request, is no failure.
     ///
     /// # Errors
-    /// [`Error::NotApplied`], with the error of `change` as its cause.
+    /// [`Error::NotApplied`], with the error of `change` as its cause; the error that has stopped
+    /// the loop earlier, without a call of `change`.
     #[inline]
     pub fn apply<T, E>(&mut self, change: impl FnOnce() -> Result<T, E>) -> Result<T>
     where
         E: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
+        self.writer.check_running()?;
         let outcome = apply_or_stop(self, |ready_loop| ready_loop, |_| change());
         outcome.map_err(|cause| self.not_applied(Some(Arc::from(cause.into()))))
     }
