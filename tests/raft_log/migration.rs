@@ -257,8 +257,8 @@ fn the_records_format_is_stable_and_an_unusable_record_stops_the_migration() {
     assert!(refusal("seawall migration 2\n").contains("newer release"));
 }
 
-/// A store that is the only home of its state machine's snapshot, which it serves only to the voters
-/// that the snapshot lists.
+/// A store that is the only home of its state machine's snapshot, which it serves only to the
+/// voters that the snapshot lists.
 struct WithSnapshot {
     entries: MemStorage,
     snapshot: Option<raft::eraftpb::Snapshot>,

@@ -118,7 +118,7 @@ fn a_member_learns_of_its_removal_again_after_its_own_crash() {
                     if checkpoints {
                         member.checkpoint(0).unwrap();
                     }
-                    // A `ReadyLoop` hands out the entry itself, and no entry that a snapshot covers.
+                    // A `ReadyLoop` tells by the entry, which it skips if a snapshot covers it.
                     let saved = member.storage.recovered().snapshot.unwrap_or_default();
                     let has_saved_it = member.app.is_removed && saved.0 == member.app.applied;
                     cluster.start_on(3, cluster.disks[&3].crash(style)).unwrap();

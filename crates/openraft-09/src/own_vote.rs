@@ -18,12 +18,10 @@
 //! A leader without peers has no reader. It may resume its term, because openraft then commits its
 //! whole log before it serves a read.
 
-use openraft::RaftTypeConfig;
-
 use crate::codec::Codec;
 use crate::error::Result;
 use crate::store::GroupStore;
-use crate::version::VoteOf;
+use crate::version::{RaftTypeConfig, VoteOf};
 
 impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     /// The stored vote, demoted if this member may have led with it before its restart.
