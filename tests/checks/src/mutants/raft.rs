@@ -31,7 +31,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("MigrationFirstEntry", "`migrate` leaves out an entry that the old store's snapshot may need",
         &[at("raft_log", &["migration::a_store_with_neither"])], &[
-        edit("src/raft/offline/migration/copy.rs", "if «keeps_snapshots(log)» { let Some", "false"),
+        edit("src/raft/offline/migration/copy.rs", "if «keeps_snapshots(log)» { let snapshot", "false"),
     ]),
     mutant("VoteCheck", "a vote may change within a term", &[at("raft_log", &["validation::"])], &[
         edit("src/raft/store/validate_batch.rs", "hard.vote != now.vote", "false"),
@@ -79,7 +79,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("FailedApplyIgnored", "a state machine that has missed an entry goes on",
         &[at("raft_log", &["ready_loop::run_all::a_failed_apply"])], &[
-        edit("src/raft/drivers/ready_loop/many_groups.rs", "«»let writer = &mut ready_loop.writer; writer.fail(", "return;"),
+        edit("src/raft/drivers/ready_loop/work.rs", "«»let ready_loop = loop_of(member);", "return;"),
     ]),
     mutant("BareMarked", "a bare `RawNode` starts on a group that has lost data",
         &[at("ways_in", &["lost_data::"])], &[
