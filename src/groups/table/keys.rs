@@ -15,6 +15,7 @@ use crate::groups::summary::keys::KeyChange;
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::group_tombstone::GroupTombstone;
 use crate::groups::types::key_types::{KeyValue, ScanOrder, counted_size};
+use crate::groups::types::restore_key;
 use crate::util::size_conversions::at_most;
 
 /// Keys move into a B-tree once their [`counted_size`] exceeds this. Most groups have two or three
@@ -253,7 +254,9 @@ impl KeyTable {
             key: key.to_vec(),
             value: stored.value.to_vec(),
         };
-        let range = self.range(start, end).filter(|(key, _)| GroupTombstone::group_of(key).is_none());
+        let is_internal =
+            |key: &[u8]| GroupTombstone::group_of(key).is_some() || key.starts_with(restore_key::PREFIX);
+        let range = self.range(start, end).filter(|(key, _)| !is_internal(key));
         match order {
             ScanOrder::Ascending => range.take(limit).map(copy).collect(),
             ScanOrder::Descending => range.rev().take(limit).map(copy).collect(),

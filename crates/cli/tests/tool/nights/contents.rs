@@ -69,9 +69,7 @@ pub struct Replica {
 }
 
 fn keys(found: Vec<KeyValue>) -> Keys {
-    // A log that has lost data records that in keys of its own.
-    let of_application = found.into_iter().filter(|it| !it.key.starts_with(b"\xff\xffseawall/restored/"));
-    of_application.map(|it| (String::from_utf8(it.key).unwrap(), it.value)).collect()
+    found.into_iter().map(|it| (String::from_utf8(it.key).unwrap(), it.value)).collect()
 }
 
 impl Log {
