@@ -79,6 +79,19 @@ with_group_errors! {
             group: u64,
         },
 
+        /// A [lost disk](crate::raft::RaftOptions::lost_disk) was declared, but the log has its
+        /// groups. Nothing was changed.
+        #[error(
+            "a lost disk was declared, but the log in {} has its groups. Start this member without that declaration, \
+             such as a flag `--lost-disk`: set `RaftOptions::lost_disk(false)`. If the directory is an older copy, see \
+             docs/recover/lost-data.md",
+            dir.display()
+        )]
+        NoLostDisk {
+            /// The log's directory.
+            dir: PathBuf,
+        },
+
         /// An entry's term is lower than that of the entry before it.
         #[error(
             "group {group}: entry {index} has term {term}, but the one before it has {previous}. Terms must not \

@@ -259,6 +259,7 @@ fn concurrent_writers_survive_failovers() {
     let mut found = numbers(wal.iter());
     found.sort_unstable();
     assert_eq!(found, written);
+    assert!(wal.stats().failovers >= 3 && !written.is_empty());
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Every loss that the log can notice marks its groups, and a removed group leaves a tombstone.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft::eraftpb::{Message, MessageType};
@@ -10,7 +11,7 @@ use seawall::inspect::verify_on;
 use seawall::io::Disk;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::raft::repair::rules;
-use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions};
+use seawall::raft::{Error, Node, NodeConfig, RaftLog, RaftOptions};
 use seawall::repair::{Choice, Consent, Diagnosis, Only, Plan, Request};
 use seawall_test_support::damage::files_of;
 use seawall_test_support::raft::{conf, entry, hard, snapshot};
@@ -226,18 +227,14 @@ fn a_log_without_groups_marks_new_ones_until_that_is_ended() {
             open(disk)
         },
     ];
-    let ends: [fn(&RaftLog); 2] =
-        [|log| log.declare_caught_up().unwrap(), |log| drop(log.unmark(|_| true).unwrap())];
     for lose in losses {
-        for end in ends {
-            let disk = SimDisk::new();
-            let log = lose(&disk);
-            log.create_group(GROUP, conf(&[1, 2, 3])).unwrap();
-            assert_eq!(log.unmark(|group| group == GROUP).unwrap(), [GROUP]);
-            assert!(marks_new_groups(&disk));
-            end(&log);
-            assert!(!marks_new_groups(&disk));
-        }
+        let disk = SimDisk::new();
+        let log = lose(&disk);
+        log.create_group(GROUP, conf(&[1, 2, 3])).unwrap();
+        assert_eq!(log.unmark(|_| true).unwrap(), [GROUP]);
+        assert!(marks_new_groups(&disk));
+        log.declare_caught_up().unwrap();
+        assert!(!marks_new_groups(&disk));
     }
 }
 
@@ -261,7 +258,7 @@ fn no_crash_leaves_an_unmarked_log_on_a_lost_disk() {
 }
 
 #[test]
-fn a_lost_disk_needs_no_members_and_its_flag_may_stay() {
+fn a_lost_disk_needs_no_members_and_its_flag_marks_no_group_twice() {
     let dir = tempfile::tempdir().unwrap();
     let start =
         || RaftOptions::new().lost_disk(true).wal(wal()).open_group(dir.path().join("log"), GROUP, None);
@@ -272,7 +269,13 @@ fn a_lost_disk_needs_no_members_and_its_flag_may_stay() {
     start().unwrap_err();
     assert!(!dir.path().join("log/lost-data").exists());
     drop(log);
-    assert!(start().unwrap().recovered().forgotten.is_some());
+    let log = start().unwrap().log();
+    assert!(!is_marked(&log, GROUP));
+    log.declare_caught_up().unwrap();
+    drop(log);
+    assert_matches!(start(), Err(Error::NoLostDisk { .. }));
+    let log = RaftOptions::new().wal(wal()).open(dir.path().join("log")).unwrap();
+    assert!(!is_marked(&log, GROUP));
 }
 
 #[test]

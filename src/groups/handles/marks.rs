@@ -107,8 +107,6 @@ impl GroupLog {
     /// Call it before they start, and only for an only voter or a cluster that was restored as a
     /// whole (`docs/recover/lost-data.md`). Any other member could replace committed entries.
     ///
-    /// Choosing every id, with `|_| true`, also ends the marking of new groups.
-    ///
     /// # Errors
     /// [`Error::Log`](crate::groups::Error::Log).
     pub fn unmark(&self, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>> {
@@ -131,10 +129,6 @@ impl GroupLog {
         }
         if !unmarked.is_empty() {
             self.commit_marks(batch)?;
-        }
-        // A choice of single groups says nothing about the groups that the log has yet to create.
-        if chosen(0) && chosen(u64::MAX) {
-            self.declare_caught_up()?;
         }
         unmarked.sort_unstable();
         Ok(unmarked)

@@ -5,6 +5,7 @@ use crate::LostData;
 use crate::groups::store::new_groups::MarkedApply;
 use crate::groups::types::error::Result;
 use crate::groups::types::restore_key::RestoreKey;
+use crate::util::trace::event;
 
 impl GroupLog {
     /// Submits the keys for a loss that affects all groups. The marks follow them in the log.
@@ -12,6 +13,11 @@ impl GroupLog {
         match self.submit_keys_of_loss() {
             // A log must open on a full disk, and the reserve may hold only one key.
             Err(e) if e.is_full() => {
+                event!(
+                    warn,
+                    target: "seawall::groups",
+                    "the disk is full, so this log marks its new groups until it is declared caught up"
+                );
                 let mut batch = self.batch();
                 batch.put_restore_key(RestoreKey::Declaration)?;
                 self.submit_marks(batch)
@@ -70,7 +76,11 @@ impl GroupLog {
     }
 
     /// Stops marking the new groups of a log that had no group at its loss.
-    pub(crate) fn declare_caught_up(&self) -> Result<()> {
+    ///
+    /// # Errors
+    /// [`Error::Log`](crate::groups::Error::Log).
+    #[doc(hidden)]
+    pub fn declare_caught_up(&self) -> Result<()> {
         self.wal().opener().check()?;
         let mut batch = self.batch();
         batch.delete_restore_key(RestoreKey::Declaration)?;

@@ -459,7 +459,8 @@ impl RaftLog {
 
     /// Declares that a log that began [empty after a loss](RaftOptions::lost_disk) has created
     /// every group that this member had, so that later groups start unmarked. The groups that are
-    /// marked stay so until they have caught up. The call does nothing in any other log.
+    /// marked stay so until they have caught up. A log that has recorded a loss on a full disk needs
+    /// this call too.
     ///
     /// # Errors
     /// [`Error::Log`].
@@ -618,7 +619,10 @@ impl RaftOptions {
         if in_progress_file::is_set(&**log.wal().disk())? {
             return Err(Error::MigrationUnfinished { dir: log.wal().disk().path().to_owned() });
         }
-        if has_lost_disk && !log.wal().recovery().created {
+        if has_lost_disk && !log.shared.log().marks_new_groups()? {
+            if !log.groups().is_empty() {
+                return Err(Error::NoLostDisk { dir: log.wal().disk().path().to_owned() });
+            }
             log.declare_restored()?;
         }
         if is_first_start {

@@ -93,9 +93,9 @@ impl RaftOptions {
     /// The log cannot tell which groups it had, so it marks all that it creates, also after a
     /// restart, until [`RaftLog::declare_caught_up`](crate::raft::RaftLog::declare_caught_up).
     ///
-    /// Take the value from the operator, for example from a flag `--lost-disk`. An existing log is
-    /// [declared restored](crate::raft::RaftLog::declare_restored), so an interrupted start can be
-    /// repeated.
+    /// Take the value from the operator, for example from a flag `--lost-disk`. An interrupted
+    /// start can be repeated. After that call the open fails with [`Error::NoLostDisk`], so that the
+    /// flag cannot stay in a service's configuration.
     #[must_use]
     pub fn lost_disk(mut self, yes: bool) -> Self {
         self.has_lost_disk = yes;
@@ -128,7 +128,7 @@ impl RaftOptions {
 
     /// Whether the log is expected to be missing or unused.
     pub(super) fn declares_first_start(&self) -> Result<bool> {
-        Ok(!self.creates_by_default && self.below()?.creates())
+        Ok(!self.creates_by_default && !self.has_lost_disk && self.below()?.creates())
     }
 
     /// Like [`Options::disk`].

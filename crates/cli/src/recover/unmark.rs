@@ -49,11 +49,14 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         say!("{}", style::wrong(WARNING));
     }
     for dir in args.dirs.iter().filter(|_| args.yes) {
-        let unmarked = unmark(dir, |group| args.all_groups || args.group.contains(&group))?;
+        let unmarked = unmark(dir, args)?;
         match format {
             Format::Json => {}
             Format::Text if unmarked.is_empty() => say!("{}: none of these groups was marked", dir.display()),
             Format::Text => say!("{}: done; {} may vote again", dir.display(), list("group", &unmarked)),
+        }
+        if format == Format::Text && args.all_groups {
+            say!("{}: new groups start unmarked", dir.display());
         }
     }
     if format == Format::Json {
@@ -84,7 +87,8 @@ fn remove_known(dir: &Path, unknown: &mut Vec<u64>) -> Result<(), Failure> {
 }
 
 /// Returns the groups that were marked.
-fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure> {
+fn unmark(dir: &Path, args: &Args) -> Result<Vec<u64>, Failure> {
+    let chosen = |group: u64| args.all_groups || args.group.contains(&group);
     let view = open_log_view::open_damaged(dir)?;
     let kind = space_usage::kind(dir, &view);
     let options = purge::options(&view);
@@ -100,12 +104,18 @@ fn unmark(dir: &Path, chosen: impl Fn(u64) -> bool) -> Result<Vec<u64>, Failure>
         } else {
             unmarked = log.unmark(chosen)?;
         }
+        if args.all_groups {
+            log.declare_caught_up()?;
+        }
         log.close()?;
     } else {
         // Even a log without a group may have tombstones, or the ids of discarded groups.
         let log = GroupOptions::new().wal(options).open(dir)?;
         log.mark_after_loss()?;
         unmarked = log.unmark(chosen)?;
+        if args.all_groups {
+            log.declare_caught_up()?;
+        }
         log.close()?;
     }
     Ok(unmarked)
