@@ -35,7 +35,7 @@ fn run_with_stalled_disk(groups: u64, has_standby: bool) -> (bool, [u64; 2]) {
     gate.close_all();
     let stall = gate.open_on_drop();
     let mut next = 0;
-    // With a standby, each tick waits for the leader's writes, as if the failover took less than one.
+    // With a standby, each tick waits for the leader's writes, and so for the failover.
     for _ in 0..2 * ELECTION_TICKS {
         // Keep proposing, so that the leaders need the log.
         for _ in 0..groups.div_ceil(50) {

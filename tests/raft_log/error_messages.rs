@@ -29,6 +29,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     groups_and_batches,
     wrong_directory,
     repeated_first_start,
+    disk_that_is_not_lost,
     interrupted_migration,
     directory_of_raft_engine,
     corrupt_snapshot,
@@ -87,6 +88,18 @@ fn reason(e: &Error) -> Option<String> {
 fn refused(call: impl Fn(&mut WriteBatch) -> Result<()>) -> Error {
     let node = seasoned();
     call(&mut node.log().batch()).unwrap_err()
+}
+
+fn disk_that_is_not_lost() -> Vec<Met> {
+    let dir = tempfile::tempdir().unwrap();
+    RaftOptions::new().open_group(&dir, 7, Some(conf(&[1]))).unwrap().log().close().unwrap();
+    vec![met_in(
+        dir.path(),
+        RaftOptions::new().lost_disk(true).open(&dir).unwrap_err(),
+        "a lost disk was declared, but the log in DIR has its groups. Start this member without that declaration, \
+         such as a flag `--lost-disk`: set `RaftOptions::lost_disk(false)`. If the directory is an older copy, see \
+         docs/recover/lost-data.md",
+    )]
 }
 
 fn repeated_first_start() -> Vec<Met> {

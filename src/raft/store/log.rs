@@ -459,8 +459,8 @@ impl RaftLog {
 
     /// Declares that a log that began [empty after a loss](RaftOptions::lost_disk) has created
     /// every group that this member had, so that later groups start unmarked. The groups that are
-    /// marked stay so until they have caught up. A log that has recorded a loss on a full disk needs
-    /// this call too.
+    /// marked stay so until they have caught up. A log that has recorded a loss on a full disk
+    /// needs this call too.
     ///
     /// # Errors
     /// [`Error::Log`].

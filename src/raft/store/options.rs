@@ -94,8 +94,8 @@ impl RaftOptions {
     /// restart, until [`RaftLog::declare_caught_up`](crate::raft::RaftLog::declare_caught_up).
     ///
     /// Take the value from the operator, for example from a flag `--lost-disk`. An interrupted
-    /// start can be repeated. After that call the open fails with [`Error::NoLostDisk`], so that the
-    /// flag cannot stay in a service's configuration.
+    /// start can be repeated. After that call the open fails with [`Error::NoLostDisk`], so that
+    /// the flag cannot stay in a service's configuration.
     #[must_use]
     pub fn lost_disk(mut self, yes: bool) -> Self {
         self.has_lost_disk = yes;

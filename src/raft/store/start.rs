@@ -31,8 +31,8 @@ impl GroupStorage {
     /// | restored from [`GroupStorage::snapshot_data`] | that snapshot's metadata |
     /// | a database | the index and term that it has stored, and the members of the last snapshot that it installed |
     ///
-    /// The group belongs to the member `config.id` from now on. This call and the drivers refuse the
-    /// group until this `RawNode`, and all clones of its store, are dropped.
+    /// The group belongs to the member `config.id` from now on. This call and the drivers refuse
+    /// the group until this `RawNode`, and all clones of its store, are dropped.
     ///
     /// # Errors
     /// [`Error::CannotStart`], such as for another member's directory, or for a group that may have

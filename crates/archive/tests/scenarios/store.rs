@@ -173,6 +173,9 @@ fn a_store_that_hangs_does_not_fill_the_disk_of_the_log() {
     });
     let first = world.write(&wal, 1);
     (0..40).for_each(|_| _ = world.write(&wal, 1));
+    // The call that hangs still has the bytes of the first segment.
+    let second = &wal.segments()[1];
+    let pinned = world.dir("log").join(seawall::format::segment::file_name(second.id, second.first_lsn));
     let mut archiver = world.archiver(&wal).keep_until_saved(300_000).unwrap();
     let saving = thread::spawn(move || (archiver.save(), archiver.save()));
     hung.recv().unwrap();
@@ -181,8 +184,8 @@ fn a_store_that_hangs_does_not_fill_the_disk_of_the_log() {
         wal.first_lsn().distance_from(first).is_some_and(|released| released >= 400_000)
     });
     until("the archiver lets go of its segments", || {
-        wal.release(wal.durable_lsn()).unwrap();
-        wal.stats().unfreed_bytes <= 64 << 10
+        wal.release(world.write(&wal, 2)).unwrap();
+        !pinned.exists()
     });
     drop(resume);
     let (abandoned, next) = saving.join().unwrap();

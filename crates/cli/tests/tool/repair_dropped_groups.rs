@@ -25,6 +25,17 @@ fn open_as_node_1(dir: &TempDir) -> RaftLog {
     options().node_id(1).open(dir).unwrap()
 }
 
+/// A loss that may have taken any group marks all new ones, until the groups that are left have
+/// caught up. This ends that time, so that only a tombstone can still mark a new group.
+fn end_marking_of_new_groups(log: &RaftLog) {
+    const PROBE: u64 = 1000;
+    log.create_group(PROBE, voters(&[1, 2, 3])).unwrap();
+    assert!(is_refused(log, PROBE));
+    let left = log.groups();
+    log.unmark(|group| left.contains(&group)).unwrap();
+    log.declare_caught_up().unwrap();
+}
+
 fn voters(ids: &[u64]) -> ConfState {
     ConfState::from((ids.to_vec(), vec![]))
 }
@@ -106,6 +117,7 @@ fn an_undo_removes_the_mark_unless_it_discards_writes() {
     open(&dir).create_group(8, voters(&[1, 2, 3])).unwrap();
     repair(&dir, &["--undo", "--accept-loss"]);
     let log = open_as_node_1(&dir);
+    end_marking_of_new_groups(&log);
     log.create_group(8, voters(&[1, 2, 3])).unwrap();
     assert!(is_refused(&log, 8));
     log.create_group(9, voters(&[1, 2, 3])).unwrap();
@@ -139,6 +151,7 @@ fn a_truncation_marks_the_groups_that_it_discards_and_no_others() {
     for open in [open, open_as_node_1] {
         let dir = truncated(open);
         let log = open(&dir);
+        end_marking_of_new_groups(&log);
         // A dropped group, a dropped only voter, one whose tombstone is lost, and a new one.
         for (group, members) in [(GROUP, &[][..]), (8, &[1]), (9, &[1, 2, 3]), (10, &[1, 2, 3])] {
             log.create_group(group, voters(members)).unwrap();
@@ -160,6 +173,7 @@ fn a_new_group_starts_after_the_loss_of_a_segment() {
         std::fs::remove_file(newest).unwrap();
         repair(&dir, how);
         let log = open(&dir);
+        end_marking_of_new_groups(&log);
         log.create_group(8, voters(&[1, 2, 3])).unwrap();
         log.create_group(9, ConfState::default()).unwrap();
         assert!(!is_refused(&log, 8) && !is_refused(&log, 9), "{how:?}");
@@ -180,6 +194,7 @@ fn a_backup_and_an_archive_have_the_tombstones() {
     }
     let log = open(&dir);
     log.backup(&backup).unwrap();
+    end_marking_of_new_groups(&open(&backup));
     assert!(!grants_vote(&backup, GROUP));
 
     let archive = TempDir::new().unwrap();
@@ -188,6 +203,7 @@ fn a_backup_and_an_archive_have_the_tombstones() {
     let output =
         seawall(&["archive", "restore", archive.path().to_str().unwrap(), restored.path().to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
+    end_marking_of_new_groups(&open(&restored));
     assert!(!grants_vote(&restored, GROUP));
     assert!(grants_vote(&restored, 8));
 }

@@ -71,7 +71,10 @@ async fn the_groups_that_a_truncation_shortens_or_discards_are_refused() {
     Plan::of(&on(&disk), Choice::Cut).unwrap().apply(None).unwrap();
     let log = open(&disk).unwrap();
     assert_eq!(log.groups(), [3]);
-    for group in 1..=4 {
+    // While the group that is left is marked, so is any new one.
+    assert!(is_refused(&log, 3).await && is_refused(&log, 5).await);
+    log.group_log().unmark(|group| group == 3).unwrap();
+    for group in [1, 2, 4] {
         assert_eq!(is_refused(&log, group).await, group != 4, "group {group}");
     }
 }
