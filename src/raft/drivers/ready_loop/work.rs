@@ -116,14 +116,17 @@ impl ReadyLoop {
     /// A command that every member rejects, such as an invalid request, is no failure.
     ///
     /// # Errors
-    /// [`Error::NotApplied`], with the error of `change` as its cause; the error that has stopped
-    /// the loop earlier, without a call of `change`.
+    /// [`Error::NotApplied`], with the error of `change` as its cause. Later calls repeat that
+    /// error, and do not call `change`.
     #[inline]
     pub fn apply<T, E>(&mut self, change: impl FnOnce() -> Result<T, E>) -> Result<T>
     where
         E: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        self.writer.check_running()?;
+        // After any other error, the work that was handed out is still valid.
+        if let Err(earlier @ Error::NotApplied { .. }) = self.writer.check_running() {
+            return Err(earlier);
+        }
         let outcome = apply_or_stop(self, |ready_loop| ready_loop, |_| change());
         outcome.map_err(|cause| self.not_applied(Some(Arc::from(cause.into()))))
     }
