@@ -274,7 +274,7 @@ pub enum Error {
          your own data in keys (`WriteBatch::put`), a group or another log, and free space with `purge`"
     )]
     OwnedByGroups,
-    /// [`Wal::backup`](crate::Wal::backup) was called on the `Wal` underneath a `RaftLog`.
+    /// [`Wal::backup`](crate::Wal::backup) or `GroupLog::backup` was called on a Raft log.
     #[error(
         "this log has Raft groups, whose snapshots are separate files, so nothing was copied: call `backup` on the \
          `RaftLog`, not on its `Wal`"

@@ -14,7 +14,7 @@
 //! | find and repair corruption without waiting | `Group::{scan, known_corrupt, rewrite, mark_corrupt_file, corrupt_file}` |
 //! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `ScrubSchedule` |
 //! | rewrite its own files under a new key | `GroupLog::{current_key, reencrypt_segments}` |
-//! | mark the groups that a restored log creates | `GroupLog::{mark_restored, marked_apply, declare_caught_up}`, `WriteBatch::tombstone` |
+//! | mark the groups that a restored log creates | `GroupLog::{mark_restored, marked_apply, declare_caught_up}`, `Group::{begin_loading, end_loading}`, `WriteBatch::tombstone` |
 //! | encode its fields and files | `Cursor`, `Put` |
 //! | have the errors of groups among its own | `with_group_errors!`, and the functions that format its messages |
 

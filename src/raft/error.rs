@@ -568,6 +568,12 @@ pub enum StartProblem {
         /// The stored id.
         owner: u64,
     },
+    /// The application has created its `RawNode` itself, and nothing tells the store its id.
+    #[error(
+        "the store cannot check that this directory is this member's, because `RawNode::new` does not tell it the id. \
+         Open the log with `RaftOptions::node_id`, or call `GroupStorage::start`"
+    )]
+    UnknownMember,
     /// Another `RawNode`, `ReadyLoop` or `Node` runs on the group.
     #[error("another `RawNode`, `ReadyLoop` or `Node` drives it: drop that one first")]
     AlreadyDriven,

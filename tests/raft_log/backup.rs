@@ -204,4 +204,8 @@ fn the_wal_of_a_raft_log_refuses_a_backup_without_the_snapshots() {
     assert_matches!(refused, seawall::Error::LeavesOutSnapshots);
     assert!(!target.exists());
     node.log().backup(&target).unwrap();
+
+    let below = seawall::groups::GroupLog::open(&target).unwrap();
+    let refused = below.backup(above.path().join("second")).unwrap_err();
+    assert_matches!(refused, seawall::groups::Error::Log(seawall::Error::LeavesOutSnapshots));
 }

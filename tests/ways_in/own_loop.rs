@@ -103,6 +103,19 @@ fn the_members_id_is_learned_from_a_ready() {
 }
 
 #[test]
+fn a_bare_hard_state_is_stored_only_in_a_log_that_was_opened_with_a_node_id() {
+    let disk = SimDisk::new();
+    let store_vote = |storage: &GroupStorage| {
+        let ready = vote(&mut RawNode::new(&Config::new(2), storage.clone(), &logger()).unwrap(), 1);
+        commit(storage, |batch| batch.set_hard_state(GROUP, ready.hs().unwrap()))
+    };
+    assert_eq!(problem_of(store_vote(&new_group(&disk, SnapshotPolicy::Kept))), StartProblem::UnknownMember);
+    let open_as = |id| options().node_id(id).open_on(Arc::new(disk.clone()));
+    store_vote(&open_as(2).unwrap().group(GROUP).unwrap()).unwrap();
+    open_as(3).unwrap_err();
+}
+
+#[test]
 fn a_member_that_rejoins_does_not_vote_twice_in_a_term() {
     let storage = new_group(&SimDisk::new(), SnapshotPolicy::Kept);
     let vote_in = |storage: &GroupStorage, term| {
@@ -309,12 +322,14 @@ fn data_to_install(storage: &GroupStorage) -> Option<(u64, ConfState, Vec<u8>)> 
 }
 
 #[test]
-fn a_received_snapshot_is_installed_although_the_member_does_not_stream() {
+fn a_member_that_does_not_stream_installs_only_a_whole_snapshot() {
     let storage = new_group(&SimDisk::new(), SnapshotPolicy::Kept);
     let mut raw = start(&storage, 2).unwrap();
-    let _received = receive(&storage, 5, b"state").unwrap();
+    receive(&storage, 5, b"sta").unwrap_err();
     raw.step(streamed_at(5)).unwrap();
     let ready = raw.ready();
+    assert_matches!(SafeStorage::save_ready(&raw, &ready), Err(Error::SnapshotNotReceived { .. }));
+    let _received = receive(&storage, 5, b"state").unwrap();
     SafeStorage::save_ready(&raw, &ready).unwrap();
     assert_eq!(data_to_install(&storage), Some((5, conf(&[1, 2]), b"state".to_vec())));
 }

@@ -257,6 +257,9 @@ impl GroupLog {
     /// As [`Wal::backup`].
     pub fn backup(&self, dir: impl AsRef<Path>) -> Result<BackupReport> {
         self.shared.store().check_opener()?;
+        if self.shared.store().is_raft_directory() {
+            return Err(LogError::LeavesOutSnapshots.into());
+        }
         self.restore_quarantined()?;
         Ok(self.shared.store().wal.capture()?.copy_to(make_directory(dir.as_ref())?)?.finish()?)
     }

@@ -1,11 +1,27 @@
 //! Records that a log may have lost whole Raft groups, so that it marks the groups that it creates.
 
+use super::group::Group;
 use super::log::GroupLog;
 use crate::LostData;
 use crate::groups::store::new_groups::MarkedApply;
 use crate::groups::types::error::Result;
 use crate::groups::types::restore_key::RestoreKey;
 use crate::util::trace::event;
+
+#[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+impl Group {
+    /// If this group is marked, makes the log mark its new groups until [`Group::end_loading`].
+    pub(crate) fn begin_loading(&self) -> Result<()> {
+        if self.is_marked()? {
+            self.shared().store().marked_apply.begin_loading(self.id());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn end_loading(&self) {
+        self.shared().store().marked_apply.end_loading(self.id());
+    }
+}
 
 impl GroupLog {
     /// Submits the keys for a loss that affects all groups. The marks follow them in the log.

@@ -190,9 +190,14 @@ impl Store {
         self.is_raft_directory.store(is_raft_directory, Ordering::Relaxed);
     }
 
+    /// Whether the log has only groups of raft-rs, which may have snapshot files.
+    pub(in crate::groups) fn is_raft_directory(&self) -> bool {
+        self.is_raft_directory.load(Ordering::Relaxed)
+    }
+
     /// Checks that a group with this state may be created.
     pub(in crate::groups) fn check_new_group(&self, group: u64, state: &State) -> Result<()> {
-        if self.is_raft_directory.load(Ordering::Relaxed) && !is_of_raft(state) {
+        if self.is_raft_directory() && !is_of_raft(state) {
             return Err(Error::RaftDirectory { group });
         }
         Ok(())

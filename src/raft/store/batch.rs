@@ -159,7 +159,9 @@ impl WriteBatch {
         let stored = self.shared.log().group(group);
         match stored.and_then(|stored| self.shared.received_files().find(&stored, at)) {
             Some(received) => Ok(Some(received)),
-            None if self.shared.providers().streams(group) => {
+            None if self.shared.providers().streams(group)
+                || self.shared.received_files().has_begun(group, at) =>
+            {
                 Err(Error::SnapshotNotReceived { group, index: at.index })
             }
             None => Ok(None),
@@ -179,6 +181,7 @@ impl WriteBatch {
             member_id::check_runs(group, contents, owner, member)?;
             stored_member(group, contents)
         })??;
+        self.shared.unidentified().remove(group);
         if let Some(term) = member_id::term_of_vote(rd)
             && let Some(stored) = self.shared.log().group(group)
             && term <= GroupStorage::new(self.shared.clone(), stored).earlier_term(member)
@@ -280,9 +283,13 @@ impl WriteBatch {
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::HardStateTermFalls`], [`Error::CommitFalls`],
-    /// [`Error::VoteChanges`], [`Error::CommitBeyondLast`].
+    /// [`Error::VoteChanges`], [`Error::CommitBeyondLast`]. [`Error::CannotStart`] after
+    /// `RawNode::new` in a log that was opened without a node id: do not send raft's messages.
     pub fn set_hard_state(&mut self, group: u64, hs: &HardState) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
+        if self.shared.unidentified().has(group) {
+            return Err(Error::CannotStart { group, problem: StartProblem::UnknownMember });
+        }
         let hard = Hard::of(hs);
         view.set_hard(hard)?;
         self.stage_hard(group, hard)?;

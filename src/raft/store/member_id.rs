@@ -6,7 +6,8 @@
 //! application's groups from the host's.
 //!
 //! * A `RawNode` that the application has created itself shows its id only in its messages. The
-//!   batch that stores their Ready checks and stores the id.
+//!   batch that stores their Ready checks and stores the id. A bare HardState shows no id, so the
+//!   store refuses one after `RawNode::new`, unless the open has checked a node id.
 //! * The key is submitted without a sync. Every later write of the group follows it in the log, so
 //!   a crash that loses the key loses those writes too.
 //! * A full disk refuses the key, which must not use the reserve. The driver starts regardless,
@@ -14,7 +15,7 @@
 //! * An open gives a log its node id only if no group belongs to another member. The node id can
 //!   therefore overrule the keys, which the restore of a whole cluster from one archive relies on.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::raft::Ready;
@@ -126,6 +127,7 @@ impl GroupStorage {
         let stored = stored_member(group, &*self.read()?)?;
         let owner = shared.wal().owner();
         check_runs(group, &*self.read()?, owner, id)?;
+        shared.unidentified().remove(group);
         if is_hosted && owner.is_some() && stored.is_none() {
             return Ok(());
         }
@@ -142,6 +144,33 @@ impl GroupStorage {
             Err(e) => return Err(e.into()),
         }
         Ok(())
+    }
+}
+
+/// The groups on which the application may have called `RawNode::new`, and whose member has not
+/// shown its id yet. `None` if the open has named a node id, which then holds for all groups.
+#[derive(Debug)]
+pub(super) struct Unidentified(Option<Mutex<HashSet<u64>>>);
+
+impl Unidentified {
+    pub(super) fn new(node_id: Option<u64>) -> Self {
+        Unidentified(if node_id.is_none() { Some(Mutex::default()) } else { None })
+    }
+
+    pub(super) fn insert(&self, group: u64) {
+        if let Some(groups) = &self.0 {
+            groups.lock().insert(group);
+        }
+    }
+
+    pub(super) fn remove(&self, group: u64) {
+        if let Some(groups) = &self.0 {
+            groups.lock().remove(&group);
+        }
+    }
+
+    pub(super) fn has(&self, group: u64) -> bool {
+        self.0.as_ref().is_some_and(|groups| groups.lock().contains(&group))
     }
 }
 

@@ -39,6 +39,9 @@ impl SafeStorage {
     /// [`Error::EntryTooLarge`].
     pub fn save_ready(raw: &RawNode<SafeStorage>, ready: &Ready) -> Result<()> {
         let storage = raw.store().for_own_loop()?;
+        if storage.shared().unidentified().has(storage.id()) {
+            storage.bind_member(raw.raft.id, false)?;
+        }
         if !ready.must_sync() {
             // Such a Ready can still repeat a vote that another member has stored.
             let owner = storage.shared().wal().owner();

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, RwLockReadGuard};
 use super::async_fetch::Fetcher;
 use super::codec::state_fields;
 use super::entry_budget::EntryBudget;
-use super::member_id::{DeferredMemberIds, check_member};
+use super::member_id::{DeferredMemberIds, Unidentified, check_member};
 use super::options::RaftOptions;
 use super::snapshot::backup_lock::{FrozenReferences, References};
 use super::snapshot::provider::Providers;
@@ -48,6 +48,7 @@ struct Files {
     entry_budget: EntryBudget,
     postponed_keys: PostponedKeys,
     deferred_member_ids: DeferredMemberIds,
+    unidentified: Unidentified,
     providers: Providers,
     received: ReceivedFiles,
     /// Whether a host would replace the log by its peers' data after corruption.
@@ -148,6 +149,7 @@ impl RaftShared {
             entry_budget: EntryBudget::default(),
             postponed_keys: PostponedKeys::default(),
             deferred_member_ids: DeferredMemberIds::default(),
+            unidentified: Unidentified::new(groups.below().expected_owner()),
             providers: options.providers(),
             received: ReceivedFiles::default(),
             is_rebuildable: AtomicBool::new(false),
@@ -204,6 +206,11 @@ impl RaftShared {
         Some(Drive { shared: self.clone(), group, streams_snapshots: false })
     }
 
+    /// Whether this group is claimed.
+    pub(super) fn is_driven(&self, group: u64) -> bool {
+        self.files.driven.lock().contains(&group)
+    }
+
     /// Whether more than one group has a driver.
     pub(crate) fn drives_many(&self) -> bool {
         self.files.driven.lock().len() > 1
@@ -234,6 +241,10 @@ impl RaftShared {
     #[inline]
     pub(super) fn deferred_member_ids(&self) -> &DeferredMemberIds {
         &self.files.deferred_member_ids
+    }
+
+    pub(super) fn unidentified(&self) -> &Unidentified {
+        &self.files.unidentified
     }
 
     pub(super) fn received_files(&self) -> &ReceivedFiles {

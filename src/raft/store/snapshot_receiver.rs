@@ -211,6 +211,9 @@ impl Drop for ReceivedFile {
 #[derive(Debug, Default)]
 pub(super) struct ReceivedFiles {
     by_group: Mutex<HashMap<u64, Vec<Weak<ReceivedFile>>>>,
+    /// The latest transfer to each group that does not stream. A Ready without data could
+    /// otherwise pass for an empty state there.
+    begun: Mutex<HashMap<u64, Position>>,
 }
 
 impl ReceivedFiles {
@@ -225,6 +228,11 @@ impl ReceivedFiles {
         if files.is_empty() {
             by_group.remove(&group);
         }
+    }
+
+    /// Whether the snapshot at this position is known to be a streamed one.
+    pub(super) fn has_begun(&self, group: u64, at: Position) -> bool {
+        self.begun.lock().get(&group) == Some(&at)
     }
 
     /// The group's snapshot at this position, unless it is installed already.
@@ -254,6 +262,11 @@ impl GroupStorage {
     /// changed.
     pub fn snapshot_receiver(&self, message: &Message) -> Result<SnapshotReceiver> {
         self.shared().check_opener()?;
-        SnapshotReceiver::begin(self, message.get_snapshot().get_metadata(), Length::of(self.id(), message)?)
+        let metadata = message.get_snapshot().get_metadata();
+        if !self.shared().providers().streams(self.id()) {
+            let at = Position { index: metadata.index, term: metadata.term };
+            self.shared().received_files().begun.lock().insert(self.id(), at);
+        }
+        SnapshotReceiver::begin(self, metadata, Length::of(self.id(), message)?)
     }
 }

@@ -287,6 +287,7 @@ impl GroupStorage {
     /// [`Error::NoSuchGroup`]; [`Error::Log`] when the file cannot be opened, or its header is
     /// corrupt.
     pub fn snapshot_source(&self) -> Result<Option<SnapshotSource>> {
+        self.group.begin_loading()?;
         let snapshots = state_fields::fixed_of(self.read()?.state()).snapshots;
         if let Snapshots::OnDemand(durable) = snapshots {
             let received =
@@ -501,6 +502,9 @@ impl Storage for GroupStorage {
     fn initial_state(&self) -> ::raft::Result<RaftState> {
         if state_fields::fixed_of(self.read()?.state()).forgotten.is_some() {
             return Err(self.cannot_start(StartProblem::NeedsDriver).into());
+        }
+        if !self.shared.is_driven(self.id()) {
+            self.shared.unidentified().insert(self.id());
         }
         Ok(self.raft_state()?)
     }

@@ -127,41 +127,25 @@ fn line<'a>(output: &'a str, prefix: &str) -> &'a str {
         .unwrap_or_else(|| panic!("no {prefix}: {output}"))
 }
 
+/// A shrunk run names its steps, and a trace shows its messages. Neither may change the seed's run.
 #[test]
-fn a_seed_reproduces_its_run() {
+fn a_seed_reproduces_its_run_with_named_steps_and_shown_messages() {
     let mut hashes = BTreeSet::new();
-    for seed in 0..4 {
-        let first = simulator(&format!("replay {seed}"));
-        assert_eq!(first, simulator(&format!("replay {seed}")), "seed {seed}");
-        hashes.insert(line(&first, "trace hash: ").to_owned());
-    }
-    assert_eq!(hashes.len(), 4);
-}
-
-#[test]
-fn showing_messages_does_not_change_a_run() {
-    for seed in 0..4 {
-        let plain = simulator(&format!("replay {seed} --mix dense"));
-        let detailed = simulator(&format!("replay {seed} --mix dense --show messages"));
-        assert!(detailed.contains("message out") && !plain.contains("message out"), "seed {seed}");
+    for (seed, mix) in [(0, "broad"), (1, "broad"), (0, "dense"), (1, "dense")] {
+        let replay = format!("replay {seed} --mix {mix}");
+        let plain = simulator(&replay);
+        let steps: Vec<_> =
+            line(&plain, "steps: ").split(", ").map(|step| step.split(' ').next().unwrap()).collect();
+        let detailed = simulator(&format!("{replay} --show messages --steps {}", steps.join(",")));
+        assert!(detailed.contains("message out") && !plain.contains("message out"), "{replay}");
         // The lines have their times, and the last ones have the hash of the run and its verdict.
         let mut remaining = detailed.lines();
         for line in plain.lines() {
-            assert!(remaining.any(|other| other == line), "seed {seed} has only without messages: {line}");
+            assert!(remaining.any(|other| other == line), "only the plain {replay} has: {line}");
         }
+        hashes.insert(line(&plain, "trace hash: ").to_owned());
     }
-}
-
-/// A shrunk run names its steps, so a run with all steps named must be the seed's own.
-#[test]
-fn naming_all_steps_does_not_change_a_run() {
-    for seed in 0..2 {
-        let plain = simulator(&format!("replay {seed} --mix dense"));
-        let steps: Vec<_> =
-            line(&plain, "steps: ").split(", ").map(|step| step.split(' ').next().unwrap()).collect();
-        let named = simulator(&format!("replay {seed} --mix dense --steps {}", steps.join(",")));
-        assert_eq!(line(&plain, "trace hash: "), line(&named, "trace hash: "), "seed {seed}");
-    }
+    assert_eq!(hashes.len(), 4);
 }
 
 #[test]

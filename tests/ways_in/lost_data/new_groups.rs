@@ -304,3 +304,26 @@ fn new_groups_are_marked_until_the_restored_ones_have_applied() {
         assert!(nodes.is_marked(CHILD));
     });
 }
+
+/// An application may restore its state machine, and create the groups that it lists, before it
+/// starts the group.
+#[test]
+fn a_marked_group_that_is_restored_before_its_start_passes_its_mark_on() {
+    through(WayIn::DRIVERS, |way_in| {
+        let mut nodes = Nodes::new(way_in);
+        nodes.lose_splits(Loss::Backup);
+        nodes.pass(&[PARENT], TIMEOUT, Pace::All);
+        assert!(nodes.is_marked(CHILD) && !nodes.marks_new_groups());
+
+        let log = open(on(&nodes.victim().disk.crash(CrashStyle::LoseAll))).unwrap();
+        let is_new_group_marked =
+            |id| log.create_group(id, ConfState::default()).unwrap().recovered().forgotten.is_some();
+        let child = log.group(CHILD).unwrap();
+        child.snapshot_data().unwrap().unwrap();
+        assert!(is_new_group_marked(GRANDCHILD));
+        let mut member = Member::start(way_in, VICTIM, Tuning::staggered(VICTIM), child).unwrap();
+        member.give(Input::Tick).unwrap();
+        member.run_at(Pace::All).unwrap();
+        assert!(!is_new_group_marked(4));
+    });
+}

@@ -272,6 +272,7 @@ impl DataLoss {
     #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
     pub(super) fn review(&mut self, raft: &mut Raft<SafeStorage>, applying: &Applying, ticks: u64) {
         self.finish_apply(applying);
+        raft.store().group().as_group().end_loading();
         // Raft would forget a silent leader only by a campaign.
         self.silence = self.silence.saturating_add(ticks);
         if self.silence >= raft.election_timeout() as u64 {
