@@ -140,7 +140,7 @@ fn a_seed_reproduces_its_run_with_named_steps_and_shown_messages() {
         assert!(detailed.contains("message out") && !plain.contains("message out"), "{replay}");
         // The lines have their times, and the last ones have the hash of the run and its verdict.
         let mut remaining = detailed.lines();
-        for line in plain.lines() {
+        for line in plain.lines().filter(|line| !line.starts_with("repeat: ")) {
             assert!(remaining.any(|other| other == line), "only the plain {replay} has: {line}");
         }
         hashes.insert(line(&plain, "trace hash: ").to_owned());
@@ -175,6 +175,7 @@ fn fixed_seeds_pass_and_reach_every_action_and_rare_state() {
 }
 
 #[test]
+#[ignore = "takes ten minutes without optimization; `.ci/run simulator` runs it"]
 fn an_action_makes_each_public_call() {
     let replica = sources_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/replica/src"));
     let mut calls: Vec<String> = replica.iter().flat_map(|source| public_calls(source)).collect();

@@ -16,7 +16,7 @@ fn counter() -> PathBuf {
         return built;
     }
     let build = ["build", "--package=seawall-replica", "--example=counter", "--message-format=json"];
-    let output = Command::new(env!("CARGO")).args(build).output().unwrap();
+    let output = seawall_test_support::process::cargo().args(build).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<serde_json::Value>();
     messages.filter_map(|message| message.unwrap()["executable"].as_str().map(PathBuf::from)).last().unwrap()

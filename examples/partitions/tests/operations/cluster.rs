@@ -23,7 +23,7 @@ pub fn cli() -> &'static Path {
             // has built.
             let build =
                 "build --workspace --test=import --features=seawall-cli/cluster --message-format=json";
-            let output = Command::new(env!("CARGO")).args(build.split(' ')).output().unwrap();
+            let output = seawall_test_support::process::cargo().args(build.split(' ')).output().unwrap();
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
             let mut of_cli = messages.map(Result::unwrap).filter(|it| it["target"]["name"] == "seawall");

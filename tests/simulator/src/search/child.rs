@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::io::Read as _;
 use std::process::{Command, Stdio};
-use std::sync::mpsc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use crate::kernel;
@@ -13,8 +13,11 @@ use crate::run::Run;
 /// The first argument of such a process. The second is the run.
 pub const CHILD_ARGUMENT: &str = "--perform";
 
-/// A run that takes longer in real time is spinning.
-const MAX_REAL_TIME: Duration = Duration::from_mins(2);
+/// A run counts as hung if it has used no CPU time for this long.
+const MAX_STANDSTILL: Duration = Duration::from_mins(2);
+
+/// A run counts as endless beyond this. Unlike real time, it does not depend on the machine's load.
+const MAX_CPU_TIME: Duration = Duration::from_mins(5);
 
 /// The environment variables that a run sees.
 pub fn child_variables() -> impl Iterator<Item = (OsString, OsString)> {
@@ -37,11 +40,36 @@ pub fn perform(run: &Run) -> Report {
         let mut json = Vec::new();
         done.send(stdout.read_to_end(&mut json).map(|_| json))
     });
-    let json = output.recv_timeout(MAX_REAL_TIME).ok().and_then(Result::ok);
+    let json = await_output(&output, child.id()).and_then(Result::ok);
     child.kill().expect("a child can be killed");
     let status = child.wait().expect("a child can be awaited");
     json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_else(|| {
-        let detail = format!("no report within {MAX_REAL_TIME:?} of real time; {status}");
+        let detail = format!("no report: the run has stood still, run without end, or crashed; {status}");
         Report { violation: Some(Violation { property: Property::Terminates, detail }), ..Report::default() }
     })
+}
+
+/// Waits for as long as the process makes progress.
+fn await_output<T>(output: &Receiver<T>, process: u32) -> Option<T> {
+    let mut used = Duration::ZERO;
+    loop {
+        match output.recv_timeout(MAX_STANDSTILL) {
+            Err(RecvTimeoutError::Timeout) => {}
+            received => return received.ok(),
+        }
+        let now = cpu_time(process)?;
+        if now == used || now > MAX_CPU_TIME {
+            return None;
+        }
+        used = now;
+    }
+}
+
+fn cpu_time(process: u32) -> Option<Duration> {
+    // Linux reports these times in hundredths of a second, after the process's name.
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    let mut times = stat.rsplit_once(") ")?.1.split(' ').skip(11).map(str::parse::<u64>);
+    let user = times.next()?.ok()?;
+    let system = times.next()?.ok()?;
+    Some(Duration::from_millis(10 * (user + system)))
 }

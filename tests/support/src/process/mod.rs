@@ -12,6 +12,19 @@ pub use unix::*;
 #[cfg(windows)]
 pub use windows::*;
 
+/// Cargo, for a test that builds a program. The variables that Cargo has set for this test are
+/// removed, because `ring`'s build script watches them, and the library would be built again.
+pub fn cargo() -> std::process::Command {
+    let mut cargo = std::process::Command::new(env!("CARGO"));
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&name);
+        }
+    }
+    cargo
+}
+
 const ALONE: &str = "SEAWALL_TEST_ALONE";
 
 /// Returns whether this process runs only the named test. If not, it runs the test in a new
