@@ -31,10 +31,11 @@ prost() {
     cargo test --package seawall-tests --no-default-features --features raft-prost --test raft_log -- \
         storage_contract:: model:: ready_loop:: migration::
     cargo test --package seawall-tests --no-default-features --features raft-prost --test node -- input:: snapshots::
+    cargo test --package seawall-tests --no-default-features --features raft-prost --test ways_in
     cargo test --package seawall --no-default-features --features raft-prost --lib
 }
 
-# The Raft simulation and the tests of `ReadyLoop` on the revision of raft's master branch that the guide
+# The Raft simulation and the tests of the drivers on the revision of raft's master branch that the guide
 # names. `RAFT_MASTER` can name a checkout of it. The step works in a clone, because it changes the lock file.
 long+=(raft-master)
 raft-master() {
@@ -49,6 +50,8 @@ raft-master() {
     cd "$clone" || exit
     RUSTFLAGS="--cfg raft_master" cargo test --config "patch.crates-io.raft.path='$raft'" --target-dir "$target/raft-master" \
         --package seawall-tests --test raft_under_faults --test raft_log -- a_ready_loop a_node ready_loop::
+    RUSTFLAGS="--cfg raft_master" cargo test --config "patch.crates-io.raft.path='$raft'" --target-dir "$target/raft-master" \
+        --package seawall-tests --test ways_in
 }
 
 # The storage suite with the oldest version of openraft 0.9 that its store's manifest accepts.

@@ -1,6 +1,5 @@
-//! Snapshots between nodes: streaming in both directions, on-demand snapshots, installation into a
-//! durable state machine before the log, compaction holds, and the deadline for unreported
-//! transfers.
+//! The calls and options for snapshots that only a node has. The rules that it shares with a
+//! `ReadyLoop` are in `tests/ways_in`.
 
 use std::assert_matches;
 use std::collections::BTreeMap;
@@ -9,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use raft::Storage as _;
 use raft::eraftpb::{ConfState, Message, MessageType};
 use seawall::Options;
 use seawall::io::sim::SimDisk;
@@ -101,24 +99,6 @@ fn stored_snapshot_is_streamed() {
     assert_eq!(group.commands(3).len(), 40);
 }
 
-/// Otherwise the leader would resend the same corrupt snapshot forever.
-#[test]
-fn step_refuses_the_message_of_a_stream() {
-    let (mut group, index) = left_behind(40);
-    let snapshot = snapshot_for_3(&mut group);
-    // A transport may drop the context, which declares the snapshot streamed.
-    let mut undeclared = snapshot.message().clone();
-    undeclared.context.clear();
-    for message in [snapshot.message().clone(), undeclared] {
-        let refusal = group.node(3).step(message).unwrap_err();
-        assert!(refusal.to_string().contains("receive_snapshot"), "{refusal}");
-    }
-    assert!(group.node(3).status().last < index);
-    group.node(3).step(snapshot.into_message().unwrap()).unwrap();
-    group.settle();
-    assert_eq!(group.commands(3), group.commands(1));
-}
-
 #[test]
 fn unreadable_snapshot_requests_new_one() {
     for is_reported in [false, true] {
@@ -166,25 +146,6 @@ fn aborted_transfer_is_retried() {
     assert_eq!(again.index(), index);
 }
 
-#[test]
-fn a_transfer_of_the_wrong_length_is_refused() {
-    let (mut group, index) = left_behind(10);
-    let mut snapshot = snapshot_for_3(&mut group);
-    let mut data = Vec::new();
-    snapshot.read_to_end(&mut data).unwrap();
-    let mut receive = |data: &[u8]| {
-        let mut receiving = group.node(3).receive_snapshot(snapshot.message().clone()).unwrap();
-        receiving.write_all(data).unwrap();
-        let outcome = receiving.finish().map_err(|e| e.kind());
-        group.member(3).settle();
-        (outcome, group.node(3).status().last == index)
-    };
-    for wrong in [&[][..], &data[..data.len() - 1], &data.repeat(2)] {
-        assert_eq!(receive(wrong), (Err(io::ErrorKind::InvalidData), false));
-    }
-    assert_eq!(receive(&data), (Ok(()), true));
-}
-
 /// The log is opened without `purge_in_background`, and nobody calls `purge`.
 #[test]
 fn compaction_frees_disk_space() {
@@ -206,112 +167,6 @@ fn compaction_frees_disk_space() {
     assert_eq!(group.node(1).compact(index).unwrap(), index);
     group.settle();
     until("a segment is freed", || log.wal().segments()[0].id != oldest);
-}
-
-#[test]
-fn an_outdated_snapshot_is_answered_with_the_commit_index() {
-    let (mut group, index) = left_behind(10);
-    let mut sent = snapshot_for_3(&mut group);
-    let message = sent.message().clone();
-    let mut receiving = group.node(3).receive_snapshot(message.clone()).unwrap();
-    io::copy(&mut sent, &mut receiving).unwrap();
-    receiving.finish().unwrap();
-    let _open = group.propose(1, b"later");
-    group.settle();
-
-    let refused = group.node(3).receive_snapshot(message).unwrap_err();
-    assert_matches!(refused, NodeError::Storage(Error::SnapshotOutOfDate { .. }));
-    let answers = group.member(3).settle();
-    let answers: Vec<_> = answers.iter().map(|m| (m.get_msg_type(), m.to, m.index, m.reject)).collect();
-    assert_eq!(answers, [(MessageType::MsgAppendResponse, 1, index + 1, false)]);
-}
-
-#[test]
-fn unreported_snapshot_times_out() {
-    let (mut group, index) = left_behind(10);
-    group.node(1).tick().unwrap();
-    let mut sent = snapshot_for_3(&mut group);
-    sent.read_to_end(&mut Vec::new()).unwrap();
-    drop(sent);
-    let mut ticks = 0;
-    while progress(&mut group).0 == PeerState::Snapshot {
-        group.node(1).tick().unwrap();
-        ticks += 1;
-        assert!(ticks < 200, "the peer stays paused");
-        let out = group.node(1).drive().unwrap();
-        let messages = group.member(1).take(out);
-        group.deliver(messages);
-        group.settle();
-    }
-    assert!(ticks > 90, "abandoned after {ticks} ticks");
-    assert_eq!(group.commands(3), group.commands(1), "the next one arrived");
-    assert_eq!(group.node(3).storage().recovered().snapshot.unwrap().0, index);
-}
-
-#[test]
-fn compaction_keeps_entries_after_snapshot_in_flight() {
-    let (mut group, index) = left_behind(10);
-    let snapshot = snapshot_for_3(&mut group);
-    for n in 0..30 {
-        group.cut.insert(3);
-        let _open = group.propose(1, format!("meanwhile {n}").as_bytes());
-        group.settle();
-        let applied = group.node(1).status().applied;
-        save(&mut group, applied);
-        assert_eq!(group.node(1).compact(applied).unwrap(), index, "round {n}");
-    }
-    group.cut.remove(&3);
-    let message = snapshot.into_message().unwrap();
-    group.deliver(vec![message]);
-    group.settle();
-    group.tick_until_equal();
-    assert_eq!(group.commands(3), group.commands(1));
-    assert_eq!(progress(&mut group).0, PeerState::Replicate);
-    // One snapshot was enough, and the hold on compaction is gone.
-    assert_eq!(group.node(3).storage().recovered().snapshot.unwrap().0, index);
-    let applied = group.node(1).status().applied;
-    assert_eq!(group.node(1).compact(applied).unwrap(), applied);
-}
-
-#[test]
-fn compaction_keeps_entries_until_the_receiver_of_a_snapshot_has_them() {
-    let (mut group, index) = left_behind(10);
-    let snapshot = snapshot_for_3(&mut group);
-    group.cut.insert(3);
-    let _open = group.propose(1, b"during the transfer");
-    group.settle();
-    group.tick();
-    group.cut.remove(&3);
-    group.deliver(vec![snapshot.into_message().unwrap()]);
-    let acknowledgement = group.member(3).settle();
-    group.deliver(acknowledgement);
-    group.cut.insert(3);
-    group.tick();
-    assert_eq!(progress(&mut group).1, index);
-    let applied = group.node(1).status().applied;
-    save(&mut group, applied);
-    assert!(applied > index);
-    assert_eq!(group.node(1).compact(applied).unwrap(), index);
-}
-
-#[test]
-fn unreachable_member_does_not_hold_compaction() {
-    let (mut group, index) = left_behind(10);
-    let message = snapshot_for_3(&mut group).into_message().unwrap();
-    group.deliver(vec![message]);
-    group.settle();
-    assert_eq!(progress(&mut group), (PeerState::Replicate, group.node(3).status().last));
-    // Member 3 becomes unreachable before the leader's next tick.
-    group.cut.insert(3);
-    group.node(1).report_unreachable(3).unwrap();
-    assert_eq!(progress(&mut group).0, PeerState::Probe);
-    let _open = group.propose(1, b"without it");
-    group.settle();
-    group.tick();
-    let applied = group.node(1).status().applied;
-    save(&mut group, applied);
-    assert!(applied > index);
-    assert_eq!(group.node(1).compact(applied).unwrap(), applied);
 }
 
 #[test]
@@ -536,27 +391,6 @@ fn files(dir: &Path) -> usize {
     std::fs::read_dir(dir.join("snapshots")).map_or(0, Iterator::count)
 }
 
-/// Node 3 was partitioned off while the leader compacted. Its snapshot has been handed out, but is
-/// installed in neither the state machine nor the log.
-fn installing() -> (Vec<Service>, u64) {
-    let mut services: Vec<Service> = (1..=3).map(Service::new).collect();
-    services[0].node().campaign().unwrap();
-    settle(&mut services, &[]);
-    put(&mut services, &[], 0..5);
-    put(&mut services, &[3], 5..30);
-    let applied = services[0].node().status().applied;
-    assert_eq!(services[0].node().compact(applied).unwrap(), applied);
-    settle(&mut services, &[3]);
-    services[2].paused = true;
-    for _ in 0..50 {
-        tick(&mut services, &[]);
-        if !services[2].to_install.is_empty() {
-            return (services, applied);
-        }
-    }
-    panic!("no snapshot: {}", services[0].node().status());
-}
-
 fn caught_up(services: &mut [Service]) {
     services[2].paused = false;
     for _ in 0..40 {
@@ -570,42 +404,6 @@ fn caught_up(services: &mut [Service]) {
     for service in services {
         assert_eq!(files(service.dir.path()), 0, "a snapshot file of node {}", service.id);
     }
-}
-
-#[test]
-fn state_machine_installs_before_log() {
-    let (mut services, index) = installing();
-    let before = services[2].node().storage().last_index().unwrap();
-    assert!(before < index);
-    // While the installation is pending, the node answers heartbeats and starts no election.
-    for _ in 0..60 {
-        tick(&mut services, &[]);
-    }
-    let status = services[0].node().status();
-    assert!(status.peers.iter().all(|peer| peer.recent_active), "{status}");
-    assert_eq!(services[2].node().storage().last_index().unwrap(), before);
-    assert_eq!(services[2].node().storage().recovered().announced.unwrap().0, index);
-    // A second snapshot is refused until this one is installed.
-    let mut other = Message::default();
-    other.set_msg_type(MessageType::MsgSnapshot);
-    other.from = 1;
-    other.to = 3;
-    other.term = services[2].node().status().term;
-    let meta = other.mut_snapshot().mut_metadata();
-    meta.index = index + 5;
-    meta.term = 1;
-    meta.set_conf_state(members());
-    assert_matches!(services[2].node().step(other), Err(NodeError::NotNow { .. }));
-    // `report_applied` alone does not complete the installation.
-    services[2].node().report_applied(index).unwrap();
-    settle(&mut services, &[]);
-    assert_eq!(services[2].node().storage().last_index().unwrap(), before);
-    let apply = services[2].to_install.pop().unwrap();
-    services[2].install(&apply);
-    services[2].node().report_durably_applied(index).unwrap();
-    settle(&mut services, &[]);
-    assert!(services[2].node().storage().first_index().unwrap() > index);
-    caught_up(&mut services);
 }
 
 /// Configuration changes below the snapshot are skipped, so they must stay above the stored applied
@@ -637,24 +435,6 @@ fn applied_is_not_stored_during_install() {
     assert_eq!(three.storage().durably_applied(), stored);
 }
 
-/// The durably applied index is normally stored with the next write, and a snapshot must not exceed
-/// it.
-#[test]
-fn idle_group_sends_snapshot() {
-    let mut services: Vec<Service> = (1..=3).map(Service::new).collect();
-    services[0].node().campaign().unwrap();
-    settle(&mut services, &[]);
-    put(&mut services, &[3], 0..30);
-    let applied = services[0].node().status().applied;
-    services[0].node().compact(applied).unwrap();
-    put(&mut services, &[3], 30..33);
-    for _ in 0..50 {
-        tick(&mut services, &[]);
-    }
-    let [first, _, third] = &services[..] else { panic!("three") };
-    assert_eq!(first.database.lock().commands, third.database.lock().commands);
-}
-
 #[test]
 fn proposal_superseded_by_snapshot_is_unknown() {
     let mut services: Vec<Service> = (1..=3).map(Service::new).collect();
@@ -682,55 +462,6 @@ fn proposal_superseded_by_snapshot_is_unknown() {
     let outcome = open.outcome().unwrap().unwrap_err();
     assert_matches!(outcome, ProposalError::Unknown { index: at, .. } if at == index);
     assert_eq!(services[0].node().status().applied, services[leader].node().status().applied);
-}
-
-#[test]
-fn crash_before_state_machine_install() {
-    let (mut services, index) = installing();
-    services[2].start().unwrap();
-    assert!(services[2].node().storage().last_index().unwrap() < index);
-    caught_up(&mut services);
-}
-
-#[test]
-fn crash_between_state_machine_and_log_install() {
-    let (mut services, index) = installing();
-    let apply = services[2].to_install.pop().unwrap();
-    let hard = services[2].node().storage().hard_state();
-    services[2].install(&apply);
-    services[2].start().unwrap();
-    let recovered = services[2].node().storage().recovered();
-    assert_eq!((recovered.first_index, recovered.applied, recovered.announced), (index + 1, index, None));
-    assert_eq!((recovered.term, recovered.vote), (hard.term, hard.vote));
-    services[2].start().unwrap();
-    assert_eq!(services[2].node().storage().recovered(), recovered, "one more start changes nothing");
-    caught_up(&mut services);
-}
-
-#[test]
-fn crash_after_log_install() {
-    let (mut services, index) = installing();
-    let apply = services[2].to_install.pop().unwrap();
-    services[2].install(&apply);
-    services[2].node().report_durably_applied(index).unwrap();
-    let _messages_lost = services[2].settle();
-    services[2].start().unwrap();
-    assert_eq!(services[2].node().storage().first_index().unwrap(), index + 1);
-    caught_up(&mut services);
-}
-
-#[test]
-fn state_machine_ahead_of_wiped_log_is_refused() {
-    let (mut services, _) = installing();
-    settle(&mut services, &[3]);
-    // Wipe and recreate node 1's log, but keep its database.
-    services[0].running = None;
-    let dir = services[0].dir.path().to_owned();
-    std::fs::remove_dir_all(&dir).unwrap();
-    std::fs::create_dir(&dir).unwrap();
-    services[0].open().create_group(GROUP, members()).unwrap();
-    let refused = services[0].start().unwrap_err();
-    assert_matches!(refused, NodeError::Storage(Error::AppliedOutOfRange { .. }));
 }
 
 #[test]

@@ -2,12 +2,16 @@
 //! which runs through every [`WayIn`](harness::WayIn).
 #![cfg(feature = "raft")]
 
+mod databases;
 mod failed_apply;
 mod first_start;
 mod harness;
+mod joining;
 mod lost_data;
 mod members;
 mod own_loop;
+mod reads;
 mod search;
 mod snapshots;
+mod transfers;
 mod writes;

@@ -3,42 +3,13 @@
 use std::assert_matches;
 use std::sync::Arc;
 
-use raft::StateRole;
-use raft::eraftpb::{ConfState, Message, MessageType};
+use raft::eraftpb::{ConfState, MessageType};
 use seawall::io::sim::SimDisk;
 use seawall::raft::{Error, RaftOptions, Work};
 use seawall_test_support::raft::{conf, entry, hard, snapshot};
 
 use super::member::{Member, after_a_split, append_after, exchange, from_leader, settle};
 use super::{GROUP, options};
-
-#[test]
-fn a_repeated_read_request_does_not_let_a_deposed_leader_answer() {
-    let [mut old, mut new, mut third] = [1, 2, 3].map(|id| Member::new(id, &conf(&[1, 2, 3])));
-    old.raw.campaign().unwrap();
-    settle(&mut [&mut old, &mut new, &mut third]);
-    new.raw.read_index(b"first".to_vec());
-    let of_first_read = settle(&mut [&mut old, &mut new, &mut third]);
-    new.raw.campaign().unwrap();
-    settle(&mut [&mut new, &mut third]);
-    assert_eq!((old.raw.raft.state, new.raw.raft.raft_log.committed), (StateRole::Leader, 2));
-
-    old.raw.read_index(b"second".to_vec());
-    let late: Vec<Message> = of_first_read.into_iter().filter(|message| message.to == 1).collect();
-    assert_eq!(late.len(), 3);
-    late.into_iter().for_each(|message| old.raw.step(message).unwrap());
-    assert!(!old.take_work().iter().any(|work| matches!(work, Work::Reads(_))));
-}
-
-#[test]
-fn the_only_voter_of_a_joint_configuration_answers_a_read() {
-    let mut members = conf(&[1]);
-    members.voters_outgoing = vec![1];
-    let mut member = Member::new(1, &members);
-    member.lead();
-    member.raw.read_index(b"read".to_vec());
-    assert_matches!(&member.take_work()[..], [Work::Reads(reads)] if reads[0].request_ctx == b"read");
-}
 
 #[test]
 fn a_replayed_split_keeps_an_acknowledged_entry() {

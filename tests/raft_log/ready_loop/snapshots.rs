@@ -1,13 +1,12 @@
 //! A snapshot that is lost, lacks its data or cannot be installed is noticed.
 
 use std::assert_matches;
-use std::io::Read as _;
 use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Message, MessageType};
 use raft::{Config, ProgressState};
 use seawall::io::sim::SimDisk;
-use seawall::raft::{Provided, ReadyLoop, Refusal, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Work};
+use seawall::raft::{Provided, ReadyLoop, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Work};
 use seawall_test_support::raft::{conf, snapshot};
 
 use super::member::{Member, from_leader, logger, settle};
@@ -36,10 +35,7 @@ fn is_snapshot(message: &mut Message) -> bool {
 
 /// A leader that streams its snapshots, and the message of one for its new learner.
 fn sending_leader(state: &[u8]) -> (Member, Message) {
-    begin_sending(Member::new(1, &conf(&[1])), state)
-}
-
-fn begin_sending(mut leader: Member, state: &[u8]) -> (Member, Message) {
+    let mut leader = Member::new(1, &conf(&[1]));
     leader.storage().stream_snapshots();
     leader.state = state.to_vec();
     leader.lead();
@@ -83,21 +79,6 @@ fn the_declarations_of_a_snapshot_are_the_released_ones() {
 }
 
 #[test]
-fn a_receiver_that_does_not_stream_refuses_a_streamed_snapshot() {
-    let (_leader, message) = sending_leader(b"state");
-    // A receiver of an earlier release takes any data for the state.
-    assert!(message.get_snapshot().data.is_empty());
-    for mut receiver in [Member::new(2, &ConfState::default()), database(ConfState::default())] {
-        for delivered in [message.clone(), copied(&message)] {
-            let refusal = receiver.step(delivered).unwrap_err();
-            assert_matches!(refusal, Refusal::SnapshotWithoutData { group: GROUP, .. });
-        }
-        receiver.run();
-        assert_eq!((receiver.ready_loop.applied(), receiver.storage().recovered().last_index), (0, 0));
-    }
-}
-
-#[test]
 fn a_streamed_snapshot_stops_a_receiver_that_steps_it_directly() {
     let (_leader, message) = sending_leader(b"state");
     for mut receiver in [Member::new(2, &ConfState::default()), database(ConfState::default())] {
@@ -106,43 +87,6 @@ fn a_streamed_snapshot_stops_a_receiver_that_steps_it_directly() {
         assert_matches!(receiver.try_run(), Err(seawall::raft::Error::SnapshotNotReceived { .. }));
         assert_eq!(receiver.ready_loop.applied(), 0);
     }
-}
-
-#[test]
-fn an_empty_state_needs_no_data() {
-    let (_leader, streamed) = sending_leader(b"");
-    let mut receiver = Member::new(2, &ConfState::default());
-    receiver.step(streamed).unwrap();
-    receiver.run();
-    assert_eq!(receiver.storage().recovered().snapshot, Some((2, 1)));
-
-    let mut leader = Member::new(1, &conf(&[1]));
-    let mut joiner = Member::new(2, &ConfState::default());
-    leader.lead();
-    leader.add_learner(2);
-    for _ in 0..10 {
-        leader.raw.tick();
-        settle(&mut [&mut leader, &mut joiner]);
-    }
-    assert_eq!(joiner.storage().recovered().snapshot, Some((2, 1)));
-}
-
-#[test]
-fn a_streamed_transfer_is_lost_only_if_it_makes_no_progress() {
-    let (mut leader, message) = sending_leader(&[7; 1000]);
-    let mut data = leader.storage().take_snapshot(&mut message.clone()).unwrap();
-    let mut is_in_transit_after = |ticks| {
-        for _ in 0..ticks {
-            leader.raw.tick();
-            leader.run();
-        }
-        leader.raw.raft.prs().get(2).unwrap().state == ProgressState::Snapshot
-    };
-    for _ in 0..10 {
-        data.read_exact(&mut [0; 1]).unwrap();
-        assert!(is_in_transit_after(190));
-    }
-    assert!(!is_in_transit_after(20));
 }
 
 /// The application may move the data by other means, and report the outcome later.
@@ -156,71 +100,6 @@ fn a_stream_that_is_dropped_unread_is_lost_at_its_deadline() {
         leader.raw.raft.prs().get(2).unwrap().state == ProgressState::Probe
     });
     assert_eq!(lost_at, Some(201));
-}
-
-/// One sender serves all groups. Its queue holds either the data, or only the messages.
-#[test]
-fn a_stream_is_not_lost_while_it_waits_in_the_senders_queue() {
-    for is_data_queued in [false, true] {
-        let log = options(false).open_on(Arc::new(SimDisk::new())).unwrap();
-        let start = |group| Member::start(&Config::new(1), log.create_group(group, conf(&[1])).unwrap());
-        let (mut leaders, messages): (Vec<_>, Vec<_>) =
-            (1..=30).map(|group| begin_sending(start(group), b"state")).unzip();
-        let take = |leader: &Member, message: &Message| {
-            leader.storage().take_snapshot(&mut message.clone()).unwrap()
-        };
-        let mut queue: Vec<_> =
-            leaders.iter().zip(&messages).filter(|_| is_data_queued).map(|(l, m)| take(l, m)).collect();
-        while let Some(sending) = leaders.pop() {
-            let mut data = queue.pop().unwrap_or_else(|| take(&sending, &messages[leaders.len()]));
-            assert_eq!(data.read_rest().unwrap(), b"state");
-            drop(data);
-            for waiting in &mut leaders {
-                for _ in 0..15 {
-                    waiting.raw.tick();
-                    waiting.run();
-                }
-                assert_eq!(waiting.raw.raft.prs().get(2).unwrap().state, ProgressState::Snapshot);
-            }
-        }
-    }
-}
-
-/// The sender of the first group hangs, before or after its first read. The transport has dropped
-/// the message of the second group.
-#[test]
-fn a_sender_that_hangs_stops_no_deadline() {
-    for bytes_read in [0, 1] {
-        let log = options(false).open_on(Arc::new(SimDisk::new())).unwrap();
-        let start = |group| Member::start(&Config::new(1), log.create_group(group, conf(&[1])).unwrap());
-        let (mut leaders, messages): (Vec<_>, Vec<_>) =
-            (1..=2).map(|group| begin_sending(start(group), b"state")).unzip();
-        let mut data = leaders[0].storage().take_snapshot(&mut messages[0].clone()).unwrap();
-        std::io::Read::read_exact(&mut data, &mut vec![0; bytes_read]).unwrap();
-        for leader in &mut leaders {
-            for _ in 0..210 {
-                leader.raw.tick();
-                leader.run();
-            }
-            assert_eq!(leader.raw.raft.prs().get(2).unwrap().state, ProgressState::Probe);
-        }
-    }
-}
-
-#[test]
-fn each_deadline_repeats_a_snapshot_once() {
-    let (mut leader, _) = sending_leader(b"state");
-    let mut response = Message { from: 2, to: 1, term: leader.raw.raft.term, ..Message::default() };
-    response.set_msg_type(MessageType::MsgHeartbeatResponse);
-    let mut sent = 0;
-    for _ in 0..300 {
-        leader.raw.tick();
-        leader.run();
-        leader.step(response.clone()).unwrap();
-        leader.run();
-        sent += leader.outbox.extract_if(.., is_snapshot).count();
-    }
-    assert_eq!(sent, 1);
 }
 
 /// The manual's `select!` calls the loop only while it is not idle.

@@ -363,8 +363,6 @@ pub struct Group {
     pub members: BTreeMap<u64, Member>,
     /// The nodes that are partitioned from the rest.
     pub cut: BTreeSet<u64>,
-    /// If set, the outcome of a snapshot transfer is not reported to the sender.
-    pub unreported: bool,
     /// The number of snapshots that were sent.
     pub snapshots: usize,
 }
@@ -381,7 +379,7 @@ impl Group {
 
     pub fn of(members: impl IntoIterator<Item = Member>) -> Self {
         let members = members.into_iter().map(|member| (member.id, member)).collect();
-        Group { members, cut: BTreeSet::new(), unreported: false, snapshots: 0 }
+        Group { members, cut: BTreeSet::new(), snapshots: 0 }
     }
 
     /// Makes a proposal at the partitioned node 1, while node 2 continues and compacts, so that
@@ -454,10 +452,7 @@ impl Group {
                 }
                 _ => false,
             };
-            if snapshot
-                && !self.unreported
-                && let Some(sender) = self.members.get_mut(&from)
-            {
+            if snapshot && let Some(sender) = self.members.get_mut(&from) {
                 sender.node().report_snapshot(to, delivered).unwrap();
             }
         }

@@ -6,7 +6,7 @@ use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use raft::{Config, RawNode, SnapshotStatus, StateRole};
 use seawall::raft::{GroupStorage, ReceivedSnapshot, SafeStorage};
 
-use super::{App, Driver, Input, Outcome, Pace, lists, logger};
+use super::{App, Driver, Input, Outcome, Pace, READ, Status, lists, logger};
 
 pub struct Bare {
     raw: RawNode<SafeStorage>,
@@ -32,8 +32,8 @@ impl Bare {
         }
         SafeStorage::save_ready(&self.raw, &ready)?;
         self.received = None;
-        app.outbox.extend(ready.take_messages());
-        app.outbox.extend(ready.take_persisted_messages());
+        app.send(ready.take_messages());
+        app.send(ready.take_persisted_messages());
         if !ready.snapshot().is_empty() {
             app.restore_from(self.raw.store().group(), ready.snapshot())?;
         }
@@ -41,7 +41,7 @@ impl Bare {
 
         let mut light = self.raw.advance(ready);
         SafeStorage::save_commit(&self.raw)?;
-        app.outbox.extend(light.take_messages());
+        app.send(light.take_messages());
         self.apply(app, light.take_committed_entries())?;
         self.raw.advance_apply();
         Ok(())
@@ -52,7 +52,9 @@ impl Bare {
             app.apply(&entry)?;
             if let Some(members) = SafeStorage::apply_conf_change(&mut self.raw, &entry)? {
                 app.is_removed = !lists(&members, app.id);
-                self.raw.store().group().checkpoint(entry.index, &members, app.state(), 0)?;
+                if app.saves_checkpoints {
+                    self.raw.store().group().checkpoint(entry.index, &members, app.state(), 0)?;
+                }
             }
         }
         Ok(())
@@ -66,7 +68,12 @@ impl Driver for Bare {
             Input::Campaign if !self.raw.raft.promotable() => return Err("raft would panic".into()),
             Input::Campaign => self.raw.campaign()?,
             Input::Propose(command) => self.raw.propose(Vec::new(), command)?,
-            Input::Change(change) => self.raw.propose_conf_change(Vec::new(), change)?,
+            Input::Change(change) | Input::CheckedChange(change) => {
+                self.raw.propose_conf_change(Vec::new(), change)?
+            }
+            Input::Read => self.raw.read_index(READ.to_vec()),
+            Input::Unreachable(peer) => self.raw.report_unreachable(peer),
+            Input::SnapshotDelivered(peer) => self.raw.report_snapshot(peer, SnapshotStatus::Finish),
             Input::Step(message) => self.raw.step(*message)?,
         }
         Ok(())
@@ -100,6 +107,14 @@ impl Driver for Bare {
             storage.checkpoint(app.applied, &storage.conf_state(), app.state(), keep)?;
         }
         Ok(())
+    }
+
+    fn status(&self) -> Status {
+        Status::of(&self.raw)
+    }
+
+    fn raw(&mut self) -> Option<&mut RawNode<SafeStorage>> {
+        Some(&mut self.raw)
     }
 
     fn is_leader(&self) -> bool {

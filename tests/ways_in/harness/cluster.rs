@@ -5,15 +5,19 @@ use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Message};
 use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::raft::{GroupStorage, RaftOptions};
 use seawall_test_support::raft::conf;
 
-use super::{Commands, Input, Member, Outcome, Pace, TIMEOUT, Tuning, WayIn, lists, open, options};
+use super::{App, Commands, Database, Input, Member, Outcome, Pace, TIMEOUT, Tuning, WayIn, lists, options};
 
-const GROUP: u64 = 7;
+pub const GROUP: u64 = 7;
 
 pub struct Cluster {
     pub way_in: WayIn,
+    pub tuning: fn(u64) -> Tuning,
     pub disks: BTreeMap<u64, SimDisk>,
+    /// The state machines that are not in memory.
+    pub databases: BTreeMap<u64, Database>,
     pub running: BTreeMap<u64, Member>,
     pub network: VecDeque<Message>,
     /// The members whose messages are lost, in both directions.
@@ -25,9 +29,15 @@ pub struct Cluster {
 impl Cluster {
     /// Founds a group with these voters. It has no leader yet.
     pub fn new(way_in: WayIn, voters: &[u64]) -> Cluster {
+        Cluster::tuned(way_in, voters, Tuning::staggered)
+    }
+
+    pub fn tuned(way_in: WayIn, voters: &[u64], tuning: fn(u64) -> Tuning) -> Cluster {
         let mut cluster = Cluster {
             way_in,
+            tuning,
             disks: BTreeMap::new(),
+            databases: BTreeMap::new(),
             running: BTreeMap::new(),
             network: VecDeque::new(),
             cut_off: BTreeSet::new(),
@@ -39,22 +49,49 @@ impl Cluster {
         cluster
     }
 
+    /// Like [`Cluster::new`], with a database as each member's state machine.
+    pub fn with_databases(way_in: WayIn, voters: &[u64]) -> Cluster {
+        let mut cluster = Cluster::new(way_in, &[]);
+        for &id in voters {
+            let database = Database::default();
+            database.contents().position.set_conf_state(conf(voters));
+            cluster.databases.insert(id, database);
+            cluster.add(id, conf(voters));
+        }
+        cluster
+    }
+
+    fn options(&self, id: u64) -> RaftOptions {
+        match self.databases.get(&id) {
+            Some(database) => options().snapshots_on_demand(Arc::new(database.clone())),
+            None => options(),
+        }
+    }
+
+    fn start(&mut self, id: u64, storage: GroupStorage) -> Outcome {
+        let app = match self.databases.get(&id) {
+            Some(database) => App::on_database(id, database.clone()),
+            None => App::new(id),
+        };
+        self.running.insert(id, Member::start_with(self.way_in, app, (self.tuning)(id), storage)?);
+        Ok(())
+    }
+
     /// Starts a member on a new log. One that joins the group has no initial members.
     pub fn add(&mut self, id: u64, initial_members: ConfState) {
         let disk = SimDisk::new();
-        let log = options().first_start(true).open_on(Arc::new(disk.clone())).unwrap();
+        let log = self.options(id).first_start(true).open_on(Arc::new(disk.clone())).unwrap();
         let storage = log.create_group(GROUP, initial_members).unwrap();
         self.disks.insert(id, disk);
-        self.running.insert(id, Member::start(self.way_in, id, Tuning::staggered(id), storage).unwrap());
+        self.start(id, storage).unwrap();
     }
 
     /// Starts a member on an existing log, in place of the one that runs.
     pub fn start_on(&mut self, id: u64, disk: SimDisk) -> Outcome {
         self.running.remove(&id);
         self.disks.insert(id, disk.clone());
-        let storage = open(Arc::new(disk))?.group(GROUP).ok_or("the log lacks the group")?;
-        self.running.insert(id, Member::start(self.way_in, id, Tuning::staggered(id), storage)?);
-        Ok(())
+        let log = self.options(id).open_on(Arc::new(disk))?;
+        self.start(id, log.group(GROUP).ok_or("the log lacks the group")?)
     }
 
     /// Cuts a member's power, and starts it again.
@@ -128,6 +165,44 @@ impl Cluster {
             self.tick();
             self.settle();
         }
+    }
+
+    /// Like [`Cluster::pass`]. Returns the messages, including the lost ones.
+    pub fn watch(&mut self, ticks: usize) -> Vec<Message> {
+        let mut sent = Vec::new();
+        for _ in 0..ticks {
+            self.tick();
+            sent.extend(self.settle_and_watch());
+        }
+        sent
+    }
+
+    pub fn settle_and_watch(&mut self) -> Vec<Message> {
+        let mut sent = Vec::new();
+        self.deliver_until(|message| {
+            sent.push(message.clone());
+            false
+        });
+        sent
+    }
+
+    /// Meanwhile this member gets neither ticks nor messages, so it notices nothing.
+    pub fn without<T>(&mut self, id: u64, meanwhile: impl FnOnce(&mut Cluster) -> T) -> T {
+        let paused = self.running.remove(&id).unwrap();
+        let outcome = meanwhile(self);
+        self.running.insert(id, paused);
+        outcome
+    }
+
+    /// Proposes a command, and delivers all messages. No time passes.
+    pub fn propose(&mut self, id: u64, command: &str) {
+        self.give(id, Input::Propose(command.into()));
+        self.settle();
+    }
+
+    /// Whether these two members have applied the same commands.
+    pub fn agree(&self, one: u64, other: u64) -> bool {
+        self.running[&one].app.commands == self.running[&other].app.commands
     }
 
     pub fn elect(&mut self, id: u64) {

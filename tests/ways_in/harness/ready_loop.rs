@@ -4,10 +4,10 @@ use std::error::Error;
 use std::io::Write as _;
 
 use raft::eraftpb::{ConfState, Message};
-use raft::{Config, RawNode, StateRole};
+use raft::{Config, RawNode, SnapshotStatus, StateRole};
 use seawall::raft::{ChangeOutcome, GroupFailure, GroupHandler, GroupStorage, ReadyLoop, SafeStorage, Work};
 
-use super::{App, Driver, Input, Outcome, Pace, WayIn, lists, logger};
+use super::{App, Driver, Input, Outcome, Pace, READ, Status, WayIn, lists, logger};
 
 pub struct Loop {
     raw: RawNode<SafeStorage>,
@@ -16,14 +16,20 @@ pub struct Loop {
 }
 
 impl Loop {
-    pub fn start(way_in: WayIn, config: &Config, storage: GroupStorage) -> Outcome<Loop> {
-        let (raw, ready_loop) = ReadyLoop::start(config, storage, &logger())?;
+    pub fn start(way_in: WayIn, config: &Config, storage: GroupStorage, app: &App) -> Outcome<Loop> {
+        let (raw, ready_loop) = match &app.database {
+            Some(database) => {
+                let position = database.contents().position.clone();
+                ReadyLoop::start_durable(config, storage, &logger(), &position)?
+            }
+            None => ReadyLoop::start(config, storage, &logger())?,
+        };
         Ok(Loop { raw, ready_loop, way_in })
     }
 
     fn handle(&mut self, app: &mut App, work: Work) -> Outcome {
         match work {
-            Work::Send(messages) => app.outbox.extend(messages),
+            Work::Send(messages) => app.send(messages),
             Work::Apply(entries) => {
                 self.apply(|| entries.iter().try_for_each(|entry| app.apply(entry)))?;
                 for entry in &entries {
@@ -36,8 +42,18 @@ impl Loop {
                 let storage = self.raw.store().group().clone();
                 self.apply(|| app.restore_from(&storage, &snapshot))?;
             }
-            Work::Checkpoint(index) => self.ready_loop.checkpoint(&self.raw, index, app.state(), 0)?,
-            Work::Reads(_) | Work::Leader(_) => {}
+            Work::Checkpoint(index) => {
+                app.wanted_checkpoint = Some(index);
+                if app.database.is_some() {
+                    if app.deferred.is_none() {
+                        self.ready_loop.checkpoint_durable(&self.raw, index, 0)?;
+                    }
+                } else if app.saves_checkpoints {
+                    self.ready_loop.checkpoint(&self.raw, index, app.state(), 0)?;
+                }
+            }
+            Work::Reads(reads) => app.reads.extend(reads.into_iter().map(|read| read.request_ctx)),
+            Work::Leader(_) => {}
         }
         Ok(())
     }
@@ -78,7 +94,7 @@ impl GroupHandler for App {
     }
 
     fn snapshot(&mut self, _: &mut Loop) -> Option<Vec<u8>> {
-        Some(self.state())
+        if self.saves_checkpoints && self.database.is_none() { Some(self.state()) } else { None }
     }
 }
 
@@ -89,6 +105,12 @@ impl Driver for Loop {
             Input::Campaign => self.ready_loop.campaign(&mut self.raw)?,
             Input::Propose(command) => self.ready_loop.propose(&mut self.raw, Vec::new(), command)?,
             Input::Change(change) => self.raw.propose_conf_change(Vec::new(), change)?,
+            Input::CheckedChange(change) => {
+                self.ready_loop.propose_conf_change(&mut self.raw, Vec::new(), change)?;
+            }
+            Input::Read => self.raw.read_index(READ.to_vec()),
+            Input::Unreachable(peer) => self.raw.report_unreachable(peer),
+            Input::SnapshotDelivered(peer) => self.raw.report_snapshot(peer, SnapshotStatus::Finish),
             Input::Step(message) => self.ready_loop.step(&mut self.raw, *message)?,
         }
         Ok(())
@@ -115,7 +137,22 @@ impl Driver for Loop {
     }
 
     fn checkpoint(&mut self, app: &App, keep: u64) -> Outcome {
+        if app.database.is_some() {
+            return Ok(self.ready_loop.checkpoint_durable(&self.raw, app.applied, keep)?);
+        }
         Ok(self.ready_loop.checkpoint(&self.raw, app.applied, app.state(), keep)?)
+    }
+
+    fn report_installed(&mut self, index: u64) -> Outcome {
+        Ok(self.ready_loop.checkpoint_durable(&self.raw, index, 0)?)
+    }
+
+    fn status(&self) -> Status {
+        Status::of(&self.raw)
+    }
+
+    fn raw(&mut self) -> Option<&mut RawNode<SafeStorage>> {
+        Some(&mut self.raw)
     }
 
     fn is_leader(&self) -> bool {

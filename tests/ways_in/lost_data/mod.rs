@@ -16,7 +16,10 @@
 //! catches up under a `ReadyLoop`, while its peers keep their own loops.
 
 mod catching_up;
+mod deposed_leaders;
+mod earlier_groups;
 mod new_groups;
+mod proofs;
 mod ways;
 
 use std::assert_matches;

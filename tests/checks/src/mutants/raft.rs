@@ -42,7 +42,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "Snapshots::OnDemand(Durable { applied, .. }) => { if «index > applied.index» {", "false"),
     ]),
     mutant("SnapshotOrder", "the log installs a snapshot before a durable state machine does",
-        &[at("node", &["snapshots::state_machine_installs_before_log"])], &[
+        &[at("ways_in", &["databases::a_database_installs_a_snapshot_before"])], &[
         edit("src/raft/drivers/ready_loop/writer/mod.rs", "if «is_database» && matches!", "false"),
         edit("src/raft/drivers/ready_loop/writer/mod.rs", "!matches!(self.install.next_step(pending), Step::Wait)", "true"),
     ]),
@@ -53,7 +53,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("ForgottenVote", "a node votes after losing acknowledged data",
         &[at("ways_in", &["lost_data::catching_up::one_heartbeat"]),
-          at("raft_log", &["ready_loop::data_loss::a_member_that_was_emptied_does_not_vote"])], &[
+          at("ways_in", &["lost_data::catching_up::a_proof_withdraws_a_vote"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "_ if «is_about_votes(&m)» =>", "false"),
         edit("src/raft/drivers/ready_loop/input/mod.rs", "!is_about_votes(message)", "true"),
     ]),
@@ -62,15 +62,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "self.is_unstored |= «mark != self.known»", "false"),
     ]),
     mutant("MarkedConfirmsRead", "a member that has lost data confirms a read of a deposed leader",
-        &[at("raft_log", &["ready_loop::data_loss::a_restored_member_helps_a_deposed"])], &[
+        &[at("ways_in", &["lost_data::deposed_leaders::a_restored_member_helps"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "m.context.clear()", "()"),
     ]),
     mutant("LeaderTrusted", "a restored member helps a deposed leader to commit",
-        &[at("raft_log", &["ready_loop::data_loss::a_restored_member_helps_a_deposed"])], &[
+        &[at("ways_in", &["lost_data::deposed_leaders::a_restored_member_helps"])], &[
         edit("src/raft/drivers/ready_loop/lost_data.rs", "if «lost.doubts_leader» {", "false"),
     ]),
     mutant("ChangeRevealedEarly", "a leader reveals a committed change before its commit index is durable",
-        &[at("raft_log", &["ready_loop::members::a_leader_that_has_revealed"])], &[
+        &[at("ways_in", &["members::a_leader_that_has_revealed"])], &[
         edit("src/raft/store/raft_rules.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
     ]),
     mutant("DeletedEarly", "a member learns of its removal while the others still need its vote",
