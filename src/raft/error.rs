@@ -570,8 +570,9 @@ pub enum StartProblem {
     },
     /// The application has created its `RawNode` itself, and nothing tells the store its id.
     #[error(
-        "the store cannot check that this directory is this member's, because `RawNode::new` does not tell it the id. \
-         Open the log with `RaftOptions::node_id`, or call `GroupStorage::start`"
+        "the store cannot check that this directory is this member's, because `RawNode::new` and \
+         `Storage::initial_state` do not tell it the id. Open the log with `RaftOptions::node_id`, or call \
+         `GroupStorage::start`"
     )]
     UnknownMember,
     /// Another `RawNode`, `ReadyLoop` or `Node` runs on the group.

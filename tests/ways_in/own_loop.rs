@@ -109,7 +109,13 @@ fn a_bare_hard_state_is_stored_only_in_a_log_that_was_opened_with_a_node_id() {
         let ready = vote(&mut RawNode::new(&Config::new(2), storage.clone(), &logger()).unwrap(), 1);
         commit(storage, |batch| batch.set_hard_state(GROUP, ready.hs().unwrap()))
     };
-    assert_eq!(problem_of(store_vote(&new_group(&disk, SnapshotPolicy::Kept))), StartProblem::UnknownMember);
+    let storage = new_group(&disk, SnapshotPolicy::Kept);
+    assert_eq!(problem_of(store_vote(&storage)), StartProblem::UnknownMember);
+    // Nor does a Ready show the id once its messages are taken.
+    let mut ready = vote(&mut RawNode::new(&Config::new(2), storage.clone(), &logger()).unwrap(), 1);
+    drop(ready.take_persisted_messages());
+    assert_eq!(problem_of(commit(&storage, |it| it.ready(GROUP, &ready))), StartProblem::UnknownMember);
+    drop(storage);
     let open_as = |id| options().node_id(id).open_on(Arc::new(disk.clone()));
     store_vote(&open_as(2).unwrap().group(GROUP).unwrap()).unwrap();
     open_as(3).unwrap_err();
@@ -327,6 +333,7 @@ fn a_member_that_does_not_stream_installs_only_a_whole_snapshot() {
     let mut raw = start(&storage, 2).unwrap();
     receive(&storage, 5, b"sta").unwrap_err();
     raw.step(streamed_at(5)).unwrap();
+    receive(&storage, 9, b"sta").unwrap_err();
     let ready = raw.ready();
     assert_matches!(SafeStorage::save_ready(&raw, &ready), Err(Error::SnapshotNotReceived { .. }));
     let _received = receive(&storage, 5, b"state").unwrap();

@@ -102,6 +102,7 @@ impl WriteBatch {
         let fixed = Fixed::starting_after(start, self.shared.providers().policy());
         let fixed = initial_state(fixed, members, self.shared.wal().owner(), self.groups.tombstone(group)?);
         self.groups.create_group(group, Some(start), state_fields::encode(&fixed, members))?;
+        self.shared.unidentified().remove(group);
         let nth = self.groups.existing(group)?;
         self.store_view(nth, View::new(self.extent(group, nth)?, fixed));
         Ok(())
@@ -175,7 +176,16 @@ impl WriteBatch {
         if view.fixed().forgotten.is_some() {
             return Err(Error::CannotStart { group, problem: StartProblem::NeedsDriver });
         }
-        let Some(member) = member_id::member_of(rd) else { return self.stage_ready(group, rd, received) };
+        let Some(member) = member_id::member_of(rd) else {
+            // The application has taken the messages, unless the member is the only voter.
+            if rd.must_sync() && self.shared.unidentified().has(group) {
+                let members = self.groups.look(nth, |group| state_fields::checked_conf_of(group.state()))?;
+                if members.voters.len() != 1 || !members.voters_outgoing.is_empty() {
+                    return Err(Error::CannotStart { group, problem: StartProblem::UnknownMember });
+                }
+            }
+            return self.stage_ready(group, rd, received);
+        };
         let owner = self.shared.wal().owner();
         let stored = self.groups.look(nth, |contents| {
             member_id::check_runs(group, contents, owner, member)?;

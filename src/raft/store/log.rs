@@ -199,6 +199,7 @@ impl RaftLog {
         let fixed = initial_state(*fixed, conf, self.node_id(), earlier);
         let group =
             self.shared.log().create_group_with(id, Some(after), state_fields::encode(&fixed, conf))?;
+        self.shared.unidentified().remove(id);
         Ok(GroupStorage::new(self.shared.clone(), group))
     }
 

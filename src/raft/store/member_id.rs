@@ -7,7 +7,8 @@
 //!
 //! * A `RawNode` that the application has created itself shows its id only in its messages. The
 //!   batch that stores their Ready checks and stores the id. A bare HardState shows no id, so the
-//!   store refuses one after `RawNode::new`, unless the open has checked a node id.
+//!   store refuses one after `RawNode::new`, unless the open has checked a node id. Such a
+//!   `RawNode` that is its group's only voter has no messages, and is the invariant's exception.
 //! * The key is submitted without a sync. Every later write of the group follows it in the log, so
 //!   a crash that loses the key loses those writes too.
 //! * A full disk refuses the key, which must not use the reserve. The driver starts regardless,

@@ -27,7 +27,7 @@ impl RaftLog {
         self.shared().snapshots().add_key_usage(&mut usage)?;
         // A missing snapshot needs its key again once it is put back.
         for group in self.groups().into_iter().filter_map(|id| self.group(id)) {
-            match group.snapshot_source() {
+            match group.open_snapshot() {
                 Ok(_) | Err(Error::NoSuchGroup { .. }) => {}
                 Err(e) => return Err(e),
             }
@@ -61,7 +61,7 @@ impl RaftLog {
 /// Copies the group's snapshot into a new file, and makes the group refer to that.
 fn reencrypt_snapshot(group: &GroupStorage, current: KeyId) -> Result<()> {
     let is_outdated = |source: &SnapshotSource| source.key() != Some(current) || !source.must_be_encrypted();
-    let Some(mut source) = group.snapshot_source()?.filter(is_outdated) else {
+    let Some(mut source) = group.open_snapshot()?.filter(is_outdated) else {
         return Ok(());
     };
     let old = source.reference();

@@ -211,9 +211,9 @@ impl Drop for ReceivedFile {
 #[derive(Debug, Default)]
 pub(super) struct ReceivedFiles {
     by_group: Mutex<HashMap<u64, Vec<Weak<ReceivedFile>>>>,
-    /// The latest transfer to each group that does not stream. A Ready without data could
-    /// otherwise pass for an empty state there.
-    begun: Mutex<HashMap<u64, Position>>,
+    /// The transfers to each group that does not stream. A Ready without data could otherwise pass
+    /// for an empty state there.
+    begun: Mutex<HashMap<u64, Vec<Position>>>,
 }
 
 impl ReceivedFiles {
@@ -230,9 +230,17 @@ impl ReceivedFiles {
         }
     }
 
+    /// Notes a transfer, and forgets those that raft can no longer install.
+    fn begin(&self, group: u64, at: Position, commit: u64) {
+        let mut begun = self.begun.lock();
+        let positions = begun.entry(group).or_default();
+        positions.retain(|earlier| earlier.index > commit && *earlier != at);
+        positions.push(at);
+    }
+
     /// Whether the snapshot at this position is known to be a streamed one.
     pub(super) fn has_begun(&self, group: u64, at: Position) -> bool {
-        self.begun.lock().get(&group) == Some(&at)
+        self.begun.lock().get(&group).is_some_and(|positions| positions.contains(&at))
     }
 
     /// The group's snapshot at this position, unless it is installed already.
@@ -258,14 +266,14 @@ impl GroupStorage {
     ///
     /// # Errors
     /// [`Error::SnapshotWithoutLength`]; otherwise as
-    /// [`WriteBatch::install_snapshot`](crate::raft::WriteBatch::install_snapshot). Nothing is
-    /// changed.
+    /// [`WriteBatch::install_snapshot`](crate::raft::WriteBatch::install_snapshot). Drop the message
+    /// then, unless it is out of date.
     pub fn snapshot_receiver(&self, message: &Message) -> Result<SnapshotReceiver> {
         self.shared().check_opener()?;
         let metadata = message.get_snapshot().get_metadata();
         if !self.shared().providers().streams(self.id()) {
             let at = Position { index: metadata.index, term: metadata.term };
-            self.shared().received_files().begun.lock().insert(self.id(), at);
+            self.shared().received_files().begin(self.id(), at, self.hard_state().commit);
         }
         SnapshotReceiver::begin(self, metadata, Length::of(self.id(), message)?)
     }

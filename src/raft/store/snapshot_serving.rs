@@ -108,14 +108,14 @@ impl GroupStorage {
         // that names no receiver, such as a migration, gets any snapshot.
         if may_predate_member
             && to != ::raft::INVALID_ID
-            && self.snapshot_source()?.is_some_and(|source| !is_listed(source.conf_state(), to))
+            && self.open_snapshot()?.is_some_and(|source| !is_listed(source.conf_state(), to))
         {
             return Ok(None);
         }
         if !self.shared().providers().streams(self.id()) {
             return self.snapshot_data();
         }
-        let Some(source) = self.snapshot_source()? else { return Ok(None) };
+        let Some(source) = self.open_snapshot()? else { return Ok(None) };
         let mut at = Position { index: source.index(), term: source.term() };
         if self.retains_entries() {
             let group = self.read()?;

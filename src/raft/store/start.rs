@@ -130,7 +130,8 @@ impl GroupStorage {
             return Ok(raw);
         }
         if is_only_voter(&raw.raft) {
-            // No leader could bring it up to date.
+            // No leader could bring it up to date. Its snapshot must not keep new groups marked.
+            self.as_group().end_loading();
             return Err(self.cannot_start(StartProblem::LostData));
         }
         match driver {

@@ -287,7 +287,16 @@ impl GroupStorage {
     /// [`Error::NoSuchGroup`]; [`Error::Log`] when the file cannot be opened, or its header is
     /// corrupt.
     pub fn snapshot_source(&self) -> Result<Option<SnapshotSource>> {
-        self.group.begin_loading()?;
+        let source = self.open_snapshot()?;
+        if source.is_some() {
+            // The application may restore it, and create the groups that it lists.
+            self.group.begin_loading()?;
+        }
+        Ok(source)
+    }
+
+    /// Like [`GroupStorage::snapshot_source`], for a reader that restores no state machine.
+    pub(in crate::raft) fn open_snapshot(&self) -> Result<Option<SnapshotSource>> {
         let snapshots = state_fields::fixed_of(self.read()?.state()).snapshots;
         if let Snapshots::OnDemand(durable) = snapshots {
             let received =

@@ -318,6 +318,8 @@ fn a_marked_group_that_is_restored_before_its_start_passes_its_mark_on() {
         let log = open(on(&nodes.victim().disk.crash(CrashStyle::LoseAll))).unwrap();
         let is_new_group_marked =
             |id| log.create_group(id, ConfState::default()).unwrap().recovered().forgotten.is_some();
+        log.key_usage().unwrap();
+        assert!(!is_new_group_marked(5));
         let child = log.group(CHILD).unwrap();
         child.snapshot_data().unwrap().unwrap();
         assert!(is_new_group_marked(GRANDCHILD));

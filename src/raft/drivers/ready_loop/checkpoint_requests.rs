@@ -154,7 +154,7 @@ impl CheckpointRequests {
     pub(super) fn measure_snapshot_file(&mut self, storage: &GroupStorage) {
         // The size only delays the next checkpoint. An unreadable file need not fail the loop,
         // because that checkpoint replaces it.
-        if let Ok(Some(source)) = storage.snapshot_source() {
+        if let Ok(Some(source)) = storage.open_snapshot() {
             self.snapshot_size = source.len();
         }
     }
