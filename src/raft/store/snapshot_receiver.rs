@@ -266,8 +266,8 @@ impl GroupStorage {
     ///
     /// # Errors
     /// [`Error::SnapshotWithoutLength`]; otherwise as
-    /// [`WriteBatch::install_snapshot`](crate::raft::WriteBatch::install_snapshot). Drop the message
-    /// then, unless it is out of date.
+    /// [`WriteBatch::install_snapshot`](crate::raft::WriteBatch::install_snapshot). Drop the
+    /// message then, unless it is out of date.
     pub fn snapshot_receiver(&self, message: &Message) -> Result<SnapshotReceiver> {
         self.shared().check_opener()?;
         let metadata = message.get_snapshot().get_metadata();

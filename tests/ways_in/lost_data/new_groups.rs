@@ -284,6 +284,8 @@ fn a_new_groups_mark_is_not_passed_on_to_unrelated_groups() {
         nodes.pass(&[PARENT], TIMEOUT, Pace::All);
         assert!(!nodes.is_marked(PARENT) && nodes.is_marked(CHILD));
         assert!(!nodes.marks_new_groups());
+        // Until it first runs, the child may still be restoring its initial snapshot.
+        nodes.give(VICTIM, CHILD, Input::Tick, Pace::All);
         nodes.split(PARENT, 4);
         assert!(!nodes.is_marked(4));
     });
