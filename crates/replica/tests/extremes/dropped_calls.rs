@@ -1,7 +1,7 @@
 //! A call that is dropped while it waits leaves neither its task nor memory behind, and the same
 //! call works afterwards. The calls wait because their host is cut off from its peers.
 
-use std::sync::Arc;
+use std::sync::{Arc, Barrier};
 use std::time::{Duration, SystemTime};
 
 use seawall::io::sim::SimDisk;
@@ -14,11 +14,12 @@ use seawall_test_support::task::Task;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, GROUP, Journal, Note, address, log_options};
 use crate::mesh::Mesh;
-use crate::run_alone;
+use crate::{BLOCKING_THREADS, run_alone};
 
 const CALLS: usize = 100;
 
@@ -146,6 +147,18 @@ fn a_start_that_is_dropped_at_any_point_can_be_repeated() {
     });
 }
 
+/// Occupies the pool during `poll`. A pool thread could otherwise finish the work before the poll looks at it.
+fn without_blocking_threads(poll: impl FnOnce() -> bool) -> bool {
+    let polled = Arc::new(Barrier::new(BLOCKING_THREADS + 1));
+    for _ in 0..BLOCKING_THREADS {
+        let polled = polled.clone();
+        spawn_blocking(move || polled.wait());
+    }
+    let is_ready = poll();
+    polled.wait();
+    is_ready
+}
+
 /// Returns false if the start has completed within that many polls.
 async fn drop_start_after(polls: usize, is_restart: bool) -> bool {
     let (mesh, disk) = (Mesh::default(), SimDisk::new());
@@ -162,7 +175,7 @@ async fn drop_start_after(polls: usize, is_restart: bool) -> bool {
     let task = Task::new();
     let mut starting = Box::pin(start());
     for _ in 0..polls {
-        if task.poll(&mut starting) {
+        if without_blocking_threads(|| task.poll(&mut starting)) {
             return false;
         }
         // The paused clock advances only once the blocking work is done.

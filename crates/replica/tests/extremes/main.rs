@@ -19,13 +19,15 @@ static ALLOCATOR: Counting = Counting;
 /// The allocator and the panic hook belong to the whole process, so one test runs at a time.
 static ALONE: Mutex<()> = Mutex::new(());
 
+/// Each pool thread takes heap, and without a limit a busy machine would start more in every round.
+const BLOCKING_THREADS: usize = 8;
+
 fn run_alone(test: impl Future<Output = ()>) {
     let _alone = ALONE.lock();
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .start_paused(true)
-        // Each pool thread takes heap, and a busy machine would start more in every round.
-        .max_blocking_threads(8)
+        .max_blocking_threads(BLOCKING_THREADS)
         .build()
         .unwrap()
         .block_on(test);
