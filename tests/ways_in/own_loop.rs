@@ -122,6 +122,39 @@ fn a_bare_hard_state_is_stored_only_in_a_log_that_was_opened_with_a_node_id() {
 }
 
 #[test]
+fn a_new_term_needs_no_members_id() {
+    let storage = new_group(&SimDisk::new(), SnapshotPolicy::Kept);
+    let mut raw = RawNode::new(&Config::new(2), storage.clone(), &logger()).unwrap();
+    raw.step(Message { term: 3, reject: true, ..message(MessageType::MsgRequestVoteResponse, 1, 2) })
+        .unwrap();
+    let ready = raw.ready();
+    assert!(ready.persisted_messages().is_empty());
+    commit(&storage, |batch| batch.ready(GROUP, &ready)).unwrap();
+    assert_eq!(storage.hard_state().term, 3);
+}
+
+#[test]
+fn an_only_voter_shows_its_id_by_leading() {
+    let disk = SimDisk::new();
+    let log = options().first_start(true).open_on(Arc::new(disk.clone())).unwrap();
+    let storage = log.create_group(GROUP, conf(&[1])).unwrap();
+    let mut raw = RawNode::new(&Config::new(1), storage.clone(), &logger()).unwrap();
+    raw.campaign().unwrap();
+    let ready = raw.ready();
+    commit(&storage, |batch| batch.ready(GROUP, &ready)).unwrap();
+
+    let copy = after_power_failure(&disk);
+    assert_eq!(problem_of(start(&copy, 2)), StartProblem::OtherNode { configured: 2, owner: 1 });
+    let mut other = RawNode::new(&Config::new(2), copy.clone(), &logger()).unwrap();
+    other
+        .step(Message { term: 5, index: 9, log_term: 4, ..message(MessageType::MsgRequestVote, 3, 2) })
+        .unwrap();
+    let mut ready = other.ready();
+    assert!(!ready.take_persisted_messages()[0].reject);
+    assert_eq!(problem_of(commit(&copy, |batch| batch.ready(GROUP, &ready))), StartProblem::UnknownMember);
+}
+
+#[test]
 fn a_member_that_rejoins_does_not_vote_twice_in_a_term() {
     let storage = new_group(&SimDisk::new(), SnapshotPolicy::Kept);
     let vote_in = |storage: &GroupStorage, term| {
@@ -339,6 +372,24 @@ fn a_member_that_does_not_stream_installs_only_a_whole_snapshot() {
     let _received = receive(&storage, 5, b"state").unwrap();
     SafeStorage::save_ready(&raw, &ready).unwrap();
     assert_eq!(data_to_install(&storage), Some((5, conf(&[1, 2]), b"state".to_vec())));
+}
+
+/// Raft installs a snapshot at the commit index if the member has requested it.
+#[test]
+fn a_later_transfer_does_not_hide_a_requested_snapshot() {
+    let storage = new_group(&SimDisk::new(), SnapshotPolicy::Kept);
+    let mut raw = start(&storage, 2).unwrap();
+    let mut append = Message { commit: 5, ..message(MessageType::MsgAppend, 1, 2) };
+    append.entries.extend((1..=5).map(|index| entry(index, 1)));
+    raw.step(append).unwrap();
+    store_ready(&mut raw);
+    raw.request_snapshot().unwrap();
+    store_ready(&mut raw);
+    drop(receive(&storage, 5, b"state").unwrap());
+    raw.step(streamed_at(5)).unwrap();
+    receive(&storage, 9, b"sta").unwrap_err();
+    let ready = raw.ready();
+    assert_matches!(SafeStorage::save_ready(&raw, &ready), Err(Error::SnapshotNotReceived { .. }));
 }
 
 #[test]

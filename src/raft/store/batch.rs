@@ -177,10 +177,9 @@ impl WriteBatch {
             return Err(Error::CannotStart { group, problem: StartProblem::NeedsDriver });
         }
         let Some(member) = member_id::member_of(rd) else {
-            // The application has taken the messages, unless the member is the only voter.
             if rd.must_sync() && self.shared.unidentified().has(group) {
                 let members = self.groups.look(nth, |group| state_fields::checked_conf_of(group.state()))?;
-                if members.voters.len() != 1 || !members.voters_outgoing.is_empty() {
+                if member_id::lacks_its_messages(rd, &members) {
                     return Err(Error::CannotStart { group, problem: StartProblem::UnknownMember });
                 }
             }

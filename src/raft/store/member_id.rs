@@ -5,10 +5,10 @@
 //! in the group's key [`MEMBER_ID`]. A host has only its log's node id, so the key also tells the
 //! application's groups from the host's.
 //!
-//! * A `RawNode` that the application has created itself shows its id only in its messages. The
-//!   batch that stores their Ready checks and stores the id. A bare HardState shows no id, so the
-//!   store refuses one after `RawNode::new`, unless the open has checked a node id. Such a
-//!   `RawNode` that is its group's only voter has no messages, and is the invariant's exception.
+//! * A `RawNode` that the application has created itself shows its id only in its messages, and when
+//!   it becomes the leader. The batch that stores that Ready checks and stores the id. A bare
+//!   HardState shows no id, so the store refuses one after `RawNode::new`, unless the open has
+//!   checked a node id.
 //! * The key is submitted without a sync. Every later write of the group follows it in the log, so
 //!   a crash that loses the key loses those writes too.
 //! * A full disk refuses the key, which must not use the reserve. The driver starts regardless,
@@ -19,8 +19,8 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ::raft::Ready;
-use ::raft::eraftpb::{Message, MessageType};
+use ::raft::eraftpb::{ConfState, Message, MessageType};
+use ::raft::{INVALID_ID, Ready, StateRole};
 use parking_lot::Mutex;
 
 use super::codec::state_fields;
@@ -82,8 +82,13 @@ pub(super) fn check_runs(group: u64, contents: &GroupContents, owner: Option<u64
     }
 }
 
-/// The member whose Ready this is, if the Ready has a message that tells.
+/// The member whose Ready this is, if the Ready tells.
 pub(super) fn member_of(ready: &Ready) -> Option<u64> {
+    if let Some(soft) = ready.ss()
+        && soft.raft_state == StateRole::Leader
+    {
+        return Some(soft.leader_id);
+    }
     // A forwarded request names its original sender, or the next leader.
     let is_forwarded = |message: &Message| {
         matches!(
@@ -93,6 +98,16 @@ pub(super) fn member_of(ready: &Ready) -> Option<u64> {
     };
     let mut messages = ready.persisted_messages().iter().chain(ready.messages());
     messages.find(|message| !is_forwarded(message)).map(|message| message.from)
+}
+
+/// Whether the application has taken the messages of a Ready that names no member. Raft tells a
+/// peer of each vote, entry and snapshot, unless the member is the only voter.
+pub(super) fn lacks_its_messages(ready: &Ready, members: &ConfState) -> bool {
+    let vote = ready.hs().map(|hard| hard.vote).filter(|&vote| vote != INVALID_ID);
+    let has_news = vote.is_some() || !ready.entries().is_empty() || !ready.snapshot().is_empty();
+    let is_only_voter = members.voters_outgoing.is_empty()
+        && matches!(members.voters[..], [only] if vote.is_none_or(|vote| vote == only));
+    has_news && !is_only_voter
 }
 
 /// The term in which a Ready's messages grant or request a vote.

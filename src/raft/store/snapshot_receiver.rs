@@ -230,11 +230,12 @@ impl ReceivedFiles {
         }
     }
 
-    /// Notes a transfer, and forgets those that raft can no longer install.
+    /// Notes a transfer, and forgets those that raft can no longer install. It installs a snapshot
+    /// at the commit index if the member has requested one.
     fn begin(&self, group: u64, at: Position, commit: u64) {
         let mut begun = self.begun.lock();
         let positions = begun.entry(group).or_default();
-        positions.retain(|earlier| earlier.index > commit && *earlier != at);
+        positions.retain(|earlier| earlier.index >= commit && *earlier != at);
         positions.push(at);
     }
 
