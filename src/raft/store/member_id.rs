@@ -5,8 +5,8 @@
 //! in the group's key [`MEMBER_ID`]. A host has only its log's node id, so the key also tells the
 //! application's groups from the host's.
 //!
-//! * A `RawNode` that the application has created itself shows its id only in its messages, and when
-//!   it becomes the leader. The batch that stores that Ready checks and stores the id. A bare
+//! * A `RawNode` that the application has created itself shows its id only in its messages, and
+//!   when it becomes the leader. The batch that stores that Ready checks and stores the id. A bare
 //!   HardState shows no id, so the store refuses one after `RawNode::new`, unless the open has
 //!   checked a node id.
 //! * The key is submitted without a sync. Every later write of the group follows it in the log, so

@@ -147,7 +147,7 @@ fn a_start_that_is_dropped_at_any_point_can_be_repeated() {
     });
 }
 
-/// Occupies the pool during `poll`. A pool thread could otherwise finish the work before the poll looks at it.
+/// Occupies the pool during `poll`. A pool thread could otherwise finish before the poll looks.
 fn without_blocking_threads(poll: impl FnOnce() -> bool) -> bool {
     let polled = Arc::new(Barrier::new(BLOCKING_THREADS + 1));
     for _ in 0..BLOCKING_THREADS {
