@@ -238,7 +238,8 @@ fn the_expired_messages_of_a_quiet_stream_can_be_erased() {
     let days = std::sync::Arc::new(AtomicU64::new(20_000));
     let today = std::sync::Arc::clone(&days);
     let clock = move || std::time::UNIX_EPOCH + DAY * today.load(Ordering::Relaxed) as u32;
-    let options = seawall::Options::new().segment_size(64 << 10).clock(clock);
+    // The purge thread would remove files while the test reads them.
+    let options = seawall::Options::new().segment_size(64 << 10).clock(clock).threads(false);
     let log = seawall::groups::GroupOptions::new().wal(options).open(dir.path()).unwrap();
     let streams = seawall::streams::Streams::of(log).unwrap();
     let stream = streams.stream("patients").unwrap();
