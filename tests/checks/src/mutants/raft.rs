@@ -27,7 +27,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("VoteUnsaved", "votes are not stored",
         &[at("raft_log", &["storage_contract::hard_state_conf"]), SIMULATOR], &[
-        edit("src/raft/store/batch.rs", "let value = state_fields::hard(&«hard»", "Hard { vote: 0, ..hard }"),
+        edit("src/raft/store/batch/mod.rs", "let value = state_fields::hard(&«hard»", "Hard { vote: 0, ..hard }"),
     ]),
     mutant("MigrationFirstEntry", "`migrate` leaves out an entry that the old store's snapshot may need",
         &[at("raft_log", &["migration::a_store_with_neither"])], &[
