@@ -40,18 +40,26 @@ pub fn logs_of(layer: &str) -> Vec<String> {
 
 /// All files below a directory.
 pub fn files_in(dir: &Path) -> Files {
-    fn walk(dir: &Path, below: &str, into: &mut Files) {
-        for entry in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap()) {
+    fn walk(dir: &Path, below: &str, into: &mut Files) -> std::io::Result<()> {
+        for entry in std::fs::read_dir(dir)? {
+            let entry = entry?;
             let name = format!("{below}{}", entry.file_name().to_str().unwrap());
             match entry.path().is_dir() {
-                true => walk(&entry.path(), &format!("{name}/"), into),
-                false => drop(into.insert(name, std::fs::read(entry.path()).unwrap())),
+                true => walk(&entry.path(), &format!("{name}/"), into)?,
+                false => drop(into.insert(name, std::fs::read(entry.path())?)),
             }
         }
+        Ok(())
     }
-    let mut files = Files::new();
-    walk(dir, "", &mut files);
-    files
+    // The threads of an open log remove and rename files. Skipping one could miss its new name.
+    for _ in 0..100 {
+        let mut files = Files::new();
+        match walk(dir, "", &mut files) {
+            Ok(()) => return files,
+            Err(e) => assert_eq!(e.kind(), std::io::ErrorKind::NotFound, "{}: {e}", dir.display()),
+        }
+    }
+    panic!("{} is missing, or its files keep disappearing", dir.display());
 }
 
 pub fn put(dir: &Path, files: &Files) {
