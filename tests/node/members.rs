@@ -1,4 +1,4 @@
-//! What a node needs to take a checkpoint, or to take over.
+//! The conditions under which a node takes a checkpoint, or takes over.
 
 use std::assert_matches;
 use std::sync::Arc;

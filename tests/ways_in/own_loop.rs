@@ -1,5 +1,5 @@
-//! What the store does for a loop that the harness's does not resemble: one that creates its
-//! `RawNode` itself, writes batches, or stops between two calls.
+//! The store under a loop that the harness's does not resemble: one that creates its `RawNode`
+//! itself, writes batches, or stops between two calls.
 
 use std::assert_matches;
 use std::io::Write as _;

@@ -1,5 +1,5 @@
-//! What a leader's driver does while a snapshot is on its way: it keeps the entries that the
-//! receiver needs next, and gives up a transfer that makes no progress. Raft alone does neither.
+//! While a snapshot is on its way, a leader's driver keeps the entries that the receiver needs
+//! next, and gives up a transfer that makes no progress. Raft alone does neither.
 
 use std::io::Read as _;
 use std::sync::Arc;

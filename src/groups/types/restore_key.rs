@@ -16,7 +16,7 @@ pub(in crate::groups) const PREFIX: &[u8] = b"\xff\xffseawall/restored/";
 
 pub(in crate::groups) const VALUE: &[u8] = &[1];
 
-/// What the log waits for before its new groups may vote.
+/// The event that the log waits for before its new groups may vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::groups) enum RestoreKey {
     /// The end of the mark of this group, which the log had at its loss.

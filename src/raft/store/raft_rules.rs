@@ -17,7 +17,7 @@ pub(in crate::raft) fn is_only_voter<S: Storage>(raft: &Raft<S>) -> bool {
     raft.promotable() && voters == 1
 }
 
-/// What raft's previous write has stored.
+/// The state that raft's previous write has stored.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::raft) struct PreviousWrite {
     pub(in crate::raft) commit: u64,

@@ -63,7 +63,7 @@ pub enum MigrationError {
     NoSnapshot {
         /// The group.
         group: u64,
-        /// What was wrong with the old store's last answer.
+        /// The problem with the old store's last answer.
         problem: SnapshotProblem,
     },
 
