@@ -66,14 +66,14 @@ package-features() {
 }
 
 # Each criterion benchmark runs once, and one is measured.
-variants+=(readme-benchmarks)
+analyses+=(readme-benchmarks)
 readme-benchmarks() {
     use_unoptimized_builds
     run_from README.md 'cargo bench' -- --test
     run_from README.md 'cargo bench' append/256 -- --quick
 }
 
-variants+=(readme-fuzzing)
+analyses+=(readme-fuzzing)
 readme-fuzzing() {
     use_unoptimized_builds
     if may_install && ! has cargo-fuzz; then
