@@ -379,12 +379,15 @@ impl Cluster {
         for _ in 0..1000 {
             all.clear();
             for server in self.servers.values() {
-                all.push(server.replica.read_within(Duration::MAX, Clone::clone).await.unwrap().0);
+                // Stale states can be equal too, as when all members have just restarted.
+                let replica = server.replica.within(Duration::from_mins(10));
+                all.push(replica.read(Clone::clone).await.unwrap().0);
             }
+            // The logs also store their commit indexes in this time.
+            sleep(Duration::from_millis(50)).await;
             if all.windows(2).all(|pair| pair[0] == pair[1]) {
                 return all.pop().unwrap();
             }
-            sleep(Duration::from_millis(50)).await;
         }
         panic!("members differ: {all:?}");
     }
