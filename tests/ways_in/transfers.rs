@@ -1,5 +1,5 @@
 //! While a snapshot is on its way, a leader's driver keeps the entries that the receiver needs
-//! next, and gives up a transfer that makes no progress. Raft alone does neither.
+//! next, and abandons a transfer that makes no progress. Raft does not do that.
 
 use std::io::Read as _;
 use std::sync::Arc;
